@@ -4,24 +4,22 @@ use crate::bare;
 use crate::fake::{NodeAgent, number};
 use crate::files::{AGENTS, MODULES, Spooled};
 use crate::process::Process;
+use crate::progress::reached;
 use crate::report::Report;
 use anyhow::{Result, anyhow, ensure};
 use elpis_monitor::Wanted;
 use elpis_store::testdb::TestDb;
 use elpis_store::{Endpoint, PutRule, PutWay, Writer};
-use std::ffi::OsStr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How often progress is looked at: counting costs the database, too.
-const LOOK: Duration = Duration::from_millis(500);
+/// Between two looks for the first commit.
+const LOOK: Duration = Duration::from_millis(50);
 /// A program that has done nothing by then looks for files, as earlier versions did, and not into the spool's journal.
 const READS: Duration = Duration::from_secs(5);
-/// Without progress for so long it is given up.
+/// For the first commit.
 const PATIENCE: Duration = Duration::from_secs(60);
-
-const DONE: &str = "SELECT COUNT(*) FROM treport_done";
 
 /// A data server with a spool of its own, and the database that it writes to.
 pub(crate) struct Bench<'a> {
@@ -43,6 +41,7 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     let tenth = bench.drain(files * 2, MODULES / 10, "10 % changing").await?;
     report.rates.extend([("values/s, all changing", all), ("values/s, 10 % changing", tenth)]);
     let bare = bare::best(&bench.db).await?;
+    forget_samples(&bench.db).await?;
     report.row(
         "data server, one node, 1,000 agents of 20 modules, all values changing",
         "40 % of bare statements",
@@ -56,6 +55,26 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
         tenth >= 2.5 * all,
     );
     Ok(())
+}
+
+/// Values a second, all of them changing, into a database that has none yet.
+pub(crate) async fn stored(program: &Path, files: u32) -> Result<f64> {
+    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+    let way = db.endpoint();
+    let mut bench = Bench::open(program, db, way)?;
+    bench.drain(1, MODULES, "agents and modules made").await?;
+    let rate = bench.drain(files, MODULES, "all values changing").await?;
+    forget_samples(&bench.db).await?;
+    Ok(rate)
+}
+
+pub(crate) async fn reports_stored(db: &TestDb) -> i64 {
+    number(db, "SELECT COUNT(*) FROM treport_done").await
+}
+
+/// Whoever is measured next is not to pay for writing their pages.
+pub(crate) async fn forget_samples(db: &TestDb) -> Result<()> {
+    db.execute("TRUNCATE tagent_data; TRUNCATE treport_done").await.map_err(|e| anyhow!(e))
 }
 
 /// Turns with a rule and without one.
@@ -124,29 +143,21 @@ impl Bench<'_> {
         let begin = Instant::now();
         let files = i64::try_from(self.spooled.fill(rounds, changing)?)?;
         println!("{files} files spooled in {:.0} s", begin.elapsed().as_secs_f64());
-        let before = number(&self.db, DONE).await;
-        let (socket, data) = (self.node.socket.as_os_str(), self.folder.path().as_os_str());
-        let arguments: [&OsStr; 5] =
-            ["data-server".as_ref(), "--socket".as_ref(), socket, "--data".as_ref(), data];
-        let server = Process::start(self.program, &arguments)?;
-        let (mut first, mut last, mut done) = (None, Instant::now(), 0);
-        while done < files {
-            // Short towards the end, so that the end is not missed by much.
-            sleep(if done * 20 > files * 19 { LOOK / 10 } else { LOOK }).await;
-            let now = number(&self.db, DONE).await - before;
-            if now > done {
-                (done, last) = (now, Instant::now());
-                first.get_or_insert((done, last));
-            } else if first.is_none() && last.elapsed() > READS {
+        let stored = async || reports_stored(&self.db).await;
+        let before = stored().await;
+        let server = Process::data_server(self.program, &self.node.socket, self.folder.path())?;
+        let started = Instant::now();
+        let (mut since, mut from) = (started, before);
+        while from == before {
+            ensure!(started.elapsed() < PATIENCE, "{what}: nothing is stored after {PATIENCE:?}");
+            if started.elapsed() > READS {
                 self.spooled.give_files()?;
             }
-            ensure!(
-                last.elapsed() < PATIENCE,
-                "{what}: {done} of {files} files, then nothing for {PATIENCE:?}"
-            );
+            sleep(LOOK).await;
+            (since, from) = (Instant::now(), stored().await);
         }
-        let (from, since) = first.ok_or_else(|| anyhow!("nothing was stored"))?;
-        let seconds = (last - since).as_secs_f64().max(0.001);
+        let done = before + files;
+        let seconds = (reached(stored, done).await? - since).as_secs_f64().max(0.001);
         let rate = (done - from) as f64 * f64::from(MODULES) / seconds;
         println!(
             "{what}: {rate:.0} values/s over {seconds:.1} s, {:.1} us of processor a value",

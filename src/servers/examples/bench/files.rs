@@ -80,19 +80,21 @@ impl Spooled {
 
 /// As a software agent writes it.
 pub(crate) fn content(agent: &str, at: i64, round: u32, changing: u32) -> String {
-    let mut text = format!(
+    let mut text = String::with_capacity(8 << 10);
+    let _ = write!(
+        text,
         "<?xml version='1.0' encoding='UTF-8'?>\n<agent_data description='' group='' os_name='Linux' \
          os_version='Debian GNU/Linux 12' interval='60' version='1' timestamp='{at}' agent_name='{agent}' \
          agent_alias='{agent}' timezone_offset='0' address='10.0.0.1'>\n"
     );
     for module in 0..MODULES {
-        let value = if module < changing { f64::from(round) + f64::from(module) / 100.0 } else { 7.0 };
+        let (whole, hundredths) = if module < changing { (round, module) } else { (7, 0) };
         let _ = write!(
             text,
             "<module>\n<name><![CDATA[module {module}]]></name>\n<description><![CDATA[A figure of the machine]]>\
              </description>\n<type><![CDATA[generic_data]]></type>\n<unit><![CDATA[%]]></unit>\n\
              <min_warning>1000000</min_warning><max_warning>2000000</max_warning>\n\
-             <data><![CDATA[{value:.2}]]></data>\n</module>\n"
+             <data><![CDATA[{whole}.{hundredths:02}]]></data>\n</module>\n"
         );
     }
     text.push_str("</agent_data>\n");

@@ -19,6 +19,7 @@ mod memory;
 mod network;
 mod past;
 mod process;
+mod progress;
 #[allow(dead_code)] // `make proof` uses the rest
 #[path = "../../../../tests/examples/proof/report.rs"]
 mod report;
@@ -26,12 +27,12 @@ mod rival;
 #[path = "../../tests/servers/snmp.rs"]
 mod snmp;
 mod tentacle;
+mod whole;
 mod zabbix;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
 use report::Report;
-use rival::Turns;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -77,7 +78,7 @@ struct Options {
     #[arg(long, default_value = "target/release/elpis")]
     program: PathBuf,
     /// Another program, measured in turns with the first: prints ratios, and looks at no bar. Or the word zabbix: parts
-    /// whole and network against Debian's Zabbix server
+    /// whole, data and network against Debian's Zabbix server
     #[arg(long, value_name = "PROGRAM|zabbix")]
     against: Option<PathBuf>,
     /// Turns of each of the two
@@ -100,6 +101,12 @@ struct Options {
     certificates: Option<PathBuf>,
 }
 
+impl Options {
+    fn wants(&self, part: Part) -> bool {
+        self.part.is_empty() || self.part.contains(&part)
+    }
+}
+
 fn main() -> Result<ExitCode> {
     let options = Options::parse();
     let runtime = tokio::runtime::Runtime::new()?;
@@ -116,12 +123,8 @@ fn main() -> Result<ExitCode> {
     };
     if against == Path::new("zabbix") {
         zabbix::is_installed()?;
-        let wanted = |part| options.part.is_empty() || options.part.contains(&part);
-        let parts = (wanted(Part::Whole), wanted(Part::Network));
-        ensure!(parts.0 || parts.1, "only the parts whole and network are measured against Zabbix");
-        let (turns, mut report) =
-            (Turns { seconds: options.seconds, number: options.turns }, Report::default());
-        runtime.block_on(rival::run(&program, turns, parts, &mut report))?;
+        let mut report = Report::default();
+        runtime.block_on(rival::run(&options, &program, &mut report))?;
         return report.close(begin.elapsed(), options.json.as_deref());
     }
     ensure!(
@@ -150,7 +153,7 @@ fn found(program: &Path) -> Result<PathBuf> {
 }
 
 async fn measure(options: &Options, program: &Path, report: &mut Report) -> Result<()> {
-    let wanted = |part: Part| options.part.is_empty() || options.part.contains(&part);
+    let wanted = |part| options.wants(part);
     if wanted(Part::Data) {
         data::run(program, options.files, report).await?;
     }
@@ -164,7 +167,7 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
         copies::run(program, options.seconds, report).await?;
     }
     if wanted(Part::Whole) {
-        tentacle::whole(program, options.seconds, report).await?;
+        whole::run(program, options.seconds, report).await?;
     }
     if wanted(Part::Alerts) {
         data::alerts(program, options.files / 2, report).await?;

@@ -1,8 +1,9 @@
 //! A server as a process: told to stop when the value goes, killed when it does not.
 
 use anyhow::{Context, Result};
+use elpis_store::testdb::TestDb;
 use std::ffi::OsStr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,15 @@ impl Process {
             command.env("ELPIS_LOG", "warn,async_snmp=off");
         }
         Process::of(command)
+    }
+
+    /// The data server of the node with this socket and this data folder.
+    pub(crate) fn data_server(program: &Path, socket: &Path, data: &Path) -> Result<Process> {
+        let (socket, data) = (socket.as_os_str(), data.as_os_str());
+        Process::start(
+            program,
+            &["data-server".as_ref(), "--socket".as_ref(), socket, "--data".as_ref(), data],
+        )
     }
 
     pub(crate) fn of(mut command: Command) -> Result<Process> {
@@ -67,6 +77,17 @@ impl Process {
 /// Processor time of any process, in seconds, without those that it started.
 pub(crate) fn cpu_s(id: u32) -> f64 {
     Used::of(id).map_or(0.0, |(_, used)| used.own_s)
+}
+
+/// Where the database's server listens.
+pub(crate) fn database_socket(db: &TestDb) -> Result<PathBuf> {
+    let url = db.endpoint().url;
+    Ok(url.split_once("socket=").context("the database has no socket")?.1.into())
+}
+
+/// Its process.
+pub(crate) fn database_id(db: &TestDb) -> Result<u32> {
+    Ok(std::fs::read_to_string(database_socket(db)?.with_file_name("pid"))?.trim().parse()?)
 }
 
 struct Used {

@@ -4,8 +4,8 @@ use crate::files::MODULES;
 use crate::load::{Load, SENDERS, Way};
 use crate::network::{ICMP, Kind, SNMP, TARGETS, TCP, World};
 use crate::report::{Report, percentile};
-use crate::tentacle;
-use crate::zabbix::{self, Database, Processes};
+use crate::zabbix::{Database, Processes, Sender};
+use crate::{Options, Part, data, whole};
 use anyhow::{Result, anyhow, ensure};
 use elpis_store::testdb::TestDb;
 use std::path::Path;
@@ -21,9 +21,9 @@ const WARM: Duration = Duration::from_secs(10);
 
 /// How long is measured, and how often.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Turns {
-    pub(crate) seconds: u64,
-    pub(crate) number: u32,
+struct Turns {
+    seconds: u64,
+    number: u32,
 }
 
 impl Turns {
@@ -68,48 +68,54 @@ fn row(report: &mut Report, what: &str, bar: f64, [ours, theirs]: [f64; 2]) {
     );
 }
 
-/// Both comparisons, or one.
-pub(crate) async fn run(
-    program: &Path,
-    turns: Turns,
-    (with_reports, with_checks): (bool, bool),
-    report: &mut Report,
-) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
-    let rival = Database::make(&db).await?;
-    if with_reports {
-        reports(program, turns, &db, &rival, report).await?;
+/// The comparisons that are wanted.
+pub(crate) async fn run(options: &Options, program: &Path, report: &mut Report) -> Result<()> {
+    ensure!(
+        [Part::Whole, Part::Data, Part::Network].into_iter().any(|part| options.wants(part)),
+        "only the parts whole, data and network are measured against Zabbix"
+    );
+    let turns = Turns { seconds: options.seconds, number: options.turns };
+    let rival = Database::make(&TestDb::durable().await.map_err(|e| anyhow!(e))?).await?;
+    if options.wants(Part::Whole) {
+        let ours = async || whole::stored(program, Duration::from_secs(turns.seconds)).await;
+        let what =
+            format!("values of agents until they can be read, {MODULES} a connection, {SENDERS} at once");
+        row(report, &what, 2.0, values(ours, &rival, Sender::AGENTS, turns).await?);
     }
-    for kind in [TCP, ICMP, SNMP].into_iter().filter(|_| with_checks) {
+    if options.wants(Part::Data) {
+        let ours = async || data::stored(program, options.files).await;
+        let what = format!("values from the spool, and from senders of {} a connection", Sender::BULK.values);
+        // Zabbix takes them far quicker than it stores them: this leaves it about as many as the spool has.
+        let turns = Turns { seconds: turns.seconds.div_ceil(4), ..turns };
+        row(report, &what, 1.6, values(ours, &rival, Sender::BULK, turns).await?);
+    }
+    for kind in [TCP, ICMP, SNMP].into_iter().filter(|_| options.wants(Part::Network)) {
         checks(program, kind, turns, &rival, report).await?;
     }
     Ok(())
 }
 
-/// Values a second, from the agents' connections until they can be read.
-async fn reports(
-    program: &Path,
-    turns: Turns,
-    db: &TestDb,
+/// Values a second until they can be read: ours, and those that Zabbix gets from this sender.
+async fn values(
+    ours: impl AsyncFnMut() -> Result<f64>,
     rival: &Database,
-    report: &mut Report,
-) -> Result<()> {
-    rival.add_agents().await?;
+    sender: Sender,
+    turns: Turns,
+) -> Result<[f64; 2]> {
+    rival.add_hosts_of(sender).await?;
     let theirs = async |trappers: u32, seconds: u64| {
-        let server = rival.start("bench", Processes { trappers, ..Processes::USUAL }).await?;
-        let load = Load { address: server.address, way: Way::Zabbix, report: zabbix::report };
-        let stored = async || rival.values().await / i64::from(MODULES);
-        tentacle::measure(&load, Duration::from_secs(seconds), &mut 0, stored, db, || server.process.cpu_s())
-            .await
+        let server = rival.start(sender.hosts, Processes { trappers, ..Processes::USUAL }).await?;
+        let load = Load { address: server.address, way: Way::Zabbix, report: sender.report };
+        let (time, stored) = (Duration::from_secs(seconds), async || rival.last_values(sender).await);
+        let servers = [("server", &server.process)];
+        let rate = whole::measure(&load, sender.values, time, stored, &rival.db, &servers).await?;
+        drop(server);
+        rival.forget_values().await?;
+        Ok(rate)
     };
     let trappers =
         quickest("values/s", async |trappers| theirs(trappers, turns.seconds.div_ceil(2)).await).await?;
-    let mut next = 0;
-    let ours = async || tentacle::stored(program, db, Duration::from_secs(turns.seconds), &mut next).await;
-    let rates = turns.take("values/s", ours, async || theirs(trappers, turns.seconds).await).await?;
-    let what = format!("values of agents until they can be read, {MODULES} a connection, {SENDERS} at once");
-    row(report, &what, 2.0, rates);
-    Ok(())
+    turns.take("values/s", ours, async || theirs(trappers, turns.seconds).await).await
 }
 
 /// Results of checks of one kind stored in a second; more are due than are stored.

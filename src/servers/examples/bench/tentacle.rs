@@ -4,10 +4,10 @@
 mod free_port;
 
 use crate::answering;
-use crate::fake::{ME, NodeAgent, number};
-use crate::files;
+use crate::fake::{ME, NodeAgent};
+use crate::files::AGENTS;
 use crate::load::{Load, SENDERS, Way};
-use crate::process::{Process, cpu_s};
+use crate::process::Process;
 use crate::report::{Report, percentile};
 use anyhow::{Context, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -15,7 +15,7 @@ use elpis_store::testdb::TestDb;
 pub(crate) use free_port::free_address;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,15 +23,14 @@ use tokio::net::TcpStream;
 
 pub(crate) const SIZE: usize = 2_048;
 const BAR: f64 = 5_000.0;
-pub(crate) const AGENTS: u32 = 1_000;
-/// Without progress for so long it is given up.
+/// For a server to open its port.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Of each server, alternating: a machine's speed drifts.
 pub(crate) const TURNS: u32 = 3;
 
 /// A Tentacle server, and what it stands on.
 pub(crate) struct Server {
-    process: Process,
+    pub(crate) process: Process,
     pub(crate) address: SocketAddr,
     pub(crate) spool_address: SocketAddr,
     pub(crate) node: Arc<NodeAgent>,
@@ -153,90 +152,4 @@ async fn accepted(program: &Path, seconds: u64, way: Way) -> Result<[f64; 3]> {
         first += sent.reports;
     }
     Ok([files, most, p99s].map(|figures| percentile(&figures, 50.0)))
-}
-
-/// From the agents' sockets to rows: a file of 20 values a connection, all of them changing.
-pub(crate) async fn whole(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
-    let mut next = 0;
-    let values = stored(program, &db, Duration::from_secs(seconds), &mut next).await?;
-    report.rates.push(("values/s, from the agent's socket to the row", values));
-    let what = format!("from agents' connections to rows, {} values a connection", files::MODULES);
-    report.row(what, "reported", format!("{values:.0} values/s"), true);
-    Ok(())
-}
-
-/// Values a second from the first connection until the last one can be read. `next`: number of the next file, the first
-/// ever being 0.
-pub(crate) async fn stored(program: &Path, db: &TestDb, time: Duration, next: &mut u32) -> Result<f64> {
-    let server = Server::start(program, db, &[]).await?;
-    let data: [&OsStr; 5] = [
-        "data-server".as_ref(),
-        "--socket".as_ref(),
-        server.node.socket.as_os_str(),
-        "--data".as_ref(),
-        server.folder.path().as_os_str(),
-    ];
-    let data = Process::start(program, &data)?;
-    let load = Load { address: server.address, way: Way::Plain, report: agent_file };
-    let stored = async || number(db, "SELECT COUNT(*) FROM treport_done").await;
-    measure(&load, time, next, stored, db, || server.cpu_s() + data.cpu_s()).await
-}
-
-/// Sends a report of each agent, which makes agents and wakes caches, then measures. `stored` counts reports.
-pub(crate) async fn measure(
-    load: &Load,
-    time: Duration,
-    next: &mut u32,
-    stored: impl AsyncFn() -> i64,
-    db: &TestDb,
-    servers_s: impl Fn() -> f64,
-) -> Result<f64> {
-    let socket = socket(db)?;
-    let database = std::fs::read_to_string(socket.with_file_name("pid"))?.trim().parse()?;
-    let used_s = || [servers_s(), cpu_s(database), cpu_s(std::process::id())];
-    let before = stored().await;
-    load.each(*next..*next + AGENTS).await?;
-    until_stored(&stored, before + i64::from(AGENTS)).await?;
-    *next += AGENTS;
-    let (begin, before_s) = (Instant::now(), used_s());
-    let sent = load.run(time, *next).await?;
-    until_stored(&stored, before + i64::from(AGENTS + sent.reports)).await?;
-    let per_s = f64::from(sent.reports) / begin.elapsed().as_secs_f64();
-    let now_s = used_s();
-    let [servers, database, senders] =
-        [0, 1, 2].map(|one| (now_s[one] - before_s[one]) * 1e6 / f64::from(sent.reports));
-    println!(
-        "{per_s:.0} reports/s stored, of {:.0} accepted, p99 {:.1} ms; us of processor each: servers {servers:.0}, \
-         database {database:.0}, senders {senders:.0}",
-        sent.per_s, sent.p99_ms
-    );
-    // The next one begins with whole rounds of agents.
-    *next = (*next + sent.reports).next_multiple_of(AGENTS);
-    Ok(per_s * f64::from(files::MODULES))
-}
-
-/// Of the database's server.
-pub(crate) fn socket(db: &TestDb) -> Result<PathBuf> {
-    let url = db.endpoint().url;
-    Ok(url.split_once("socket=").context("the database has no socket")?.1.into())
-}
-
-fn agent_file(number: u32) -> (String, Vec<u8>) {
-    let (name, round) = (format!("bench-{:04}", number % AGENTS), number / AGENTS);
-    let at = jiff::Timestamp::now().as_second() - 80_000 + i64::from(round) * 60;
-    (format!("{name}.{number}.data"), files::content(&name, at, round, files::MODULES).into_bytes())
-}
-
-async fn until_stored(stored: &impl AsyncFn() -> i64, wanted: i64) -> Result<()> {
-    let (mut done, mut since) = (0, Instant::now());
-    while done < wanted {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let now = stored().await;
-        if now > done {
-            (done, since) = (now, Instant::now());
-        }
-        ensure!(since.elapsed() < PATIENCE, "{done} of {wanted} reports are stored, and no more come");
-    }
-    Ok(())
 }

@@ -1,10 +1,11 @@
 //! Debian's Zabbix server on the bench's own database server. It is only run and spoken to, as its manual says.
 
 use crate::fake::number;
-use crate::files::MODULES;
+use crate::files::{AGENTS, MODULES};
+use crate::load::Report;
 use crate::network::{Kind, OBJECT, TARGETS, address, spread};
-use crate::process::Process;
-use crate::tentacle::{AGENTS, free_address, socket};
+use crate::process::{Process, database_socket};
+use crate::tentacle::free_address;
 use anyhow::{Result, anyhow, ensure};
 use elpis_store::testdb::TestDb;
 use std::fmt::Write as _;
@@ -26,13 +27,14 @@ const KEEPER: &str = r#"("$@"; kill -KILL 0) & trap '' TERM; read -r line; kill 
 const ROWS: usize = 1_000;
 
 /// How it learns a value: numbers of its manual.
+const TRAPPER: u32 = 2;
 const SIMPLE: u32 = 3;
 const ACTIVE_AGENT: u32 = 7;
 const SNMP_AGENT: u32 = 20;
 
 /// Its database, beside those of the product.
 pub(crate) struct Database {
-    db: TestDb,
+    pub(crate) db: TestDb,
     socket: PathBuf,
 }
 
@@ -47,6 +49,27 @@ pub(crate) struct Processes {
 impl Processes {
     /// As it comes.
     pub(crate) const USUAL: Processes = Processes { trappers: 5, pollers: 5, pingers: 1 };
+}
+
+/// Who brings values, and for which hosts.
+#[derive(Clone, Copy)]
+pub(crate) struct Sender {
+    /// How their names begin.
+    pub(crate) hosts: &'static str,
+    /// In a connection.
+    pub(crate) values: u32,
+    pub(crate) report: Report,
+    way: u32,
+    first_id: u32,
+}
+
+impl Sender {
+    /// Each host for itself.
+    pub(crate) const AGENTS: Sender =
+        Sender { hosts: "bench", values: MODULES, report: of_agent, way: ACTIVE_AGENT, first_id: 200_000 };
+    /// As `zabbix_sender` hands a file over.
+    pub(crate) const BULK: Sender =
+        Sender { hosts: "bulk", values: 250, report: in_bulk, way: TRAPPER, first_id: 300_000 };
 }
 
 /// A running server.
@@ -68,7 +91,7 @@ pub(crate) fn is_installed() -> Result<()> {
 impl Database {
     /// On the same database server, with Zabbix's tables.
     pub(crate) async fn make(beside: &TestDb) -> Result<Database> {
-        let socket = socket(beside)?;
+        let socket = database_socket(beside)?;
         let begin = Instant::now();
         let make = "CREATE DATABASE zabbix CHARACTER SET utf8mb4 COLLATE utf8mb4_bin";
         beside.execute(make).await.map_err(|e| anyhow!(e))?;
@@ -88,12 +111,11 @@ impl Database {
         Ok(Database { db: TestDb::of("zabbix", socket.clone(), "root"), socket })
     }
 
-    /// The agents that report: see [`report`].
-    pub(crate) async fn add_agents(&self) -> Result<()> {
-        let hosts = (0..AGENTS).map(|agent| (format!("bench-{agent:04}"), None));
-        let item =
-            |_, module| Item { key: format!("metric.{module}"), way: ACTIVE_AGENT, oid: String::new() };
-        self.add(200_000, hosts, MODULES, item).await
+    /// The hosts that this sender reports for.
+    pub(crate) async fn add_hosts_of(&self, sender: Sender) -> Result<()> {
+        let hosts = (0..AGENTS).map(|agent| (format!("{}-{agent:04}", sender.hosts), None));
+        let item = |_, module| Item { key: format!("metric.{module}"), way: sender.way, oid: String::new() };
+        self.add(sender.first_id, hosts, MODULES, item).await
     }
 
     /// Checks of this kind, each due every second.
@@ -138,7 +160,7 @@ impl Database {
                     interface = id.to_string();
                 }
                 // Reports bring fractions, checks whole numbers.
-                let (delay, kind) = if way == ACTIVE_AGENT { ("1m", 0) } else { ("1s", 3) };
+                let (delay, kind) = if place.is_none() { ("1m", 0) } else { ("1s", 3) };
                 let item = first + number * each + module;
                 rows.push(format!(
                     "({item},{way},{id},{interface},'{key}','{key}','{delay}',{kind},'{oid}','','','','')"
@@ -173,6 +195,17 @@ impl Database {
         number(&self.db, "SELECT (SELECT COUNT(*) FROM history) + (SELECT COUNT(*) FROM history_uint)").await
     }
 
+    /// Those of each host's last item: as many rows to count as the product has reports.
+    pub(crate) async fn last_values(&self, sender: Sender) -> i64 {
+        let (first, last) = (sender.first_id + MODULES - 1, sender.first_id + AGENTS * MODULES);
+        let items = format!("seq_{first}_to_{last}_step_{MODULES}");
+        number(&self.db, &format!("SELECT COUNT(*) FROM {items} STRAIGHT_JOIN history ON itemid=seq")).await
+    }
+
+    pub(crate) async fn forget_values(&self) -> Result<()> {
+        self.run("TRUNCATE history; TRUNCATE history_uint").await
+    }
+
     /// Checks that found nobody: a result as well, but the targets all answer.
     pub(crate) async fn failed(&self) -> i64 {
         number(&self.db, "SELECT COUNT(*) FROM history_uint WHERE value=0").await
@@ -180,7 +213,7 @@ impl Database {
 
     /// Starts a server that knows only hosts whose names begin so, and has no values yet.
     pub(crate) async fn start(&self, hosts: &str, processes: Processes) -> Result<Server> {
-        self.run("TRUNCATE history; TRUNCATE history_uint").await?;
+        self.forget_values().await?;
         // Others (3) are templates.
         let known = format!("UPDATE hosts SET status=IF(host LIKE '{hosts}-%',0,1) WHERE status IN (0,1)");
         self.run(&known).await?;
@@ -231,7 +264,7 @@ struct Item {
 }
 
 /// What an active agent of Zabbix sends for its 20 values, all of them changing.
-pub(crate) fn report(number: u32) -> (String, Vec<u8>) {
+fn of_agent(number: u32) -> (String, Vec<u8>) {
     let (agent, round) = (number % AGENTS, number / AGENTS);
     let now = jiff::Timestamp::now();
     let (clock, ns) = (now.as_second(), now.subsec_nanosecond());
@@ -239,13 +272,25 @@ pub(crate) fn report(number: u32) -> (String, Vec<u8>) {
     let mut text = format!("{{\"request\":\"agent data\",\"session\":\"{agent:032x}\",\"data\":[");
     for module in 0..MODULES {
         let (comma, id) = (if module > 0 { "," } else { "" }, round * MODULES + module + 1);
-        let value = f64::from(round) + f64::from(module) / 100.0;
         let _ = write!(
             text,
-            "{comma}{{\"host\":\"bench-{agent:04}\",\"key\":\"metric.{module}\",\"value\":\"{value:.2}\",\"id\":{id},\
+            "{comma}{{\"host\":\"bench-{agent:04}\",\"key\":\"metric.{module}\",\"value\":\"{round}.{module:02}\",\"id\":{id},\
              \"clock\":{clock},\"ns\":{ns}}}"
         );
     }
     let _ = write!(text, "],\"clock\":{clock},\"ns\":{ns}}}");
     (String::new(), text.into_bytes())
+}
+
+/// The next values of all hosts in a row, all of them changing.
+fn in_bulk(number: u32) -> (String, Vec<u8>) {
+    let item = |place: u32| {
+        let (round, agent, module) = (place / MODULES / AGENTS, place / MODULES % AGENTS, place % MODULES);
+        format!(
+            "{{\"host\":\"bulk-{agent:04}\",\"key\":\"metric.{module}\",\"value\":\"{round}.{module:02}\"}}"
+        )
+    };
+    let values = Sender::BULK.values;
+    let items: Vec<String> = (number * values..(number + 1) * values).map(item).collect();
+    (String::new(), format!("{{\"request\":\"sender data\",\"data\":[{}]}}", items.join(",")).into_bytes())
 }

@@ -1,0 +1,75 @@
+//! From the senders' connections until the values can be read: measured the same way for every server.
+
+use crate::data::{forget_samples, reports_stored};
+use crate::files::{self, AGENTS, MODULES};
+use crate::load::{Load, Way};
+use crate::process::{Process, cpu_s, database_id};
+use crate::progress::reached;
+use crate::report::Report;
+use crate::tentacle::Server;
+use anyhow::{Result, anyhow};
+use elpis_store::testdb::TestDb;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// A file of 20 values a connection, all of them changing.
+pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
+    let values = stored(program, Duration::from_secs(seconds)).await?;
+    report.rates.push(("values/s, from the agent's socket to the row", values));
+    let what = format!("from agents' connections to rows, {MODULES} values a connection");
+    report.row(what, "reported", format!("{values:.0} values/s"), true);
+    Ok(())
+}
+
+/// The product's values a second, into a database that has none yet.
+pub(crate) async fn stored(program: &Path, time: Duration) -> Result<f64> {
+    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+    let server = Server::start(program, &db, &[]).await?;
+    let data = Process::data_server(program, &server.node.socket, server.folder.path())?;
+    let load = Load { address: server.address, way: Way::Plain, report: agent_file };
+    let servers = [("Tentacle server", &server.process), ("data server", &data)];
+    let rate = measure(&load, MODULES, time, async || reports_stored(&db).await, &db, &servers).await?;
+    forget_samples(&db).await?;
+    Ok(rate)
+}
+
+/// Values a second from the first connection until the last one can be read, after a round that makes agents and wakes
+/// caches. `values`: of a connection. `stored` counts one of each agent's [`MODULES`] values.
+pub(crate) async fn measure(
+    load: &Load,
+    values: u32,
+    time: Duration,
+    stored: impl AsyncFn() -> i64,
+    db: &TestDb,
+    servers: &[(&str, &Process)],
+) -> Result<f64> {
+    let others = [("database", database_id(db)?), ("senders", std::process::id())];
+    let used_s = || -> Vec<(&str, f64)> {
+        let servers = servers.iter().map(|(name, process)| (*name, process.cpu_s()));
+        servers.chain(others.map(|(name, id)| (name, cpu_s(id)))).collect()
+    };
+    let round = AGENTS * MODULES / values;
+    load.each(0..round).await?;
+    reached(&stored, AGENTS.into()).await?;
+    let (before_s, begin) = (used_s(), Instant::now());
+    let sent = load.run(time, round).await?;
+    let all = sent.reports * values;
+    let end = reached(&stored, (AGENTS + all / MODULES).into()).await?;
+    let per_s = f64::from(all) / (end - begin).as_secs_f64();
+    let share = |((name, now_s), (_, before_s)): ((&str, f64), (&str, f64))| {
+        format!("{name} {:.1}", (now_s - before_s) * 1e6 / f64::from(all))
+    };
+    println!(
+        "{per_s:.0} values/s stored, of {:.0} accepted, p99 {:.1} ms; us of processor a value: {}",
+        sent.per_s * f64::from(values),
+        sent.p99_ms,
+        used_s().into_iter().zip(before_s).map(share).collect::<Vec<_>>().join(", ")
+    );
+    Ok(per_s)
+}
+
+fn agent_file(number: u32) -> (String, Vec<u8>) {
+    let (name, round) = (format!("bench-{:04}", number % AGENTS), number / AGENTS);
+    let at = jiff::Timestamp::now().as_second() - 80_000 + i64::from(round) * 60;
+    (format!("{name}.{number}.data"), files::content(&name, at, round, MODULES).into_bytes())
+}
