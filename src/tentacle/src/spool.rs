@@ -15,8 +15,8 @@
 //! | `tmp/` | files being written; emptied when the tentacle server starts | tentacle server |
 //!
 //! `<id>` is `<receive ms>-<receiver>-<sequence>`, 16 hex digits each, so names sort in acceptance order. An entry is
-//! one line of JSON ([`Header`]), a line feed, then the content. A file is seen under its name only when it is whole and on
-//! the disk.
+//! one line of JSON ([`Header`] and a checksum), a line feed, then the content. A file is seen under its name only when it is
+//! whole and on the disk.
 //!
 //! **How a data server uses it.** Owner of shard `s` with epoch `e` (watch stream): wait until
 //! [`Spool::readiness`] has `(s, e)`; the tentacle server of this node writes that once every live node has handed over its
@@ -230,7 +230,7 @@ impl Spool {
         changed(&self.shard_folder("work", shard))
     }
 
-    /// Header and content, checked against the key.
+    /// Header and content, checked for damage.
     pub fn read(&self, entry: &Entry) -> Result<Stored, SpoolError> {
         entry.read()
     }

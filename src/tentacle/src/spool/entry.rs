@@ -159,16 +159,25 @@ pub(crate) fn report_key(name: &str, content: &[u8]) -> String {
     hex
 }
 
+/// Ends the line of an entry's header, with eight hex digits and `"}`: the CRC-32 of all before it and of the content.
+/// Checking that is far cheaper than checking the key. Version 0.1.0 neither writes nor reads this field.
+const CRC: &str = r#","crc":""#;
+const CRC_BYTES: usize = CRC.len() + 10;
+
+fn line_end(begin: &[u8], content: &[u8]) -> String {
+    let mut crc = crc32fast::Hasher::new();
+    crc.update(begin);
+    crc.update(content);
+    format!("{CRC}{:08x}\"}}", crc.finalize())
+}
+
 pub(super) fn encode(header: &Header, content: &[u8]) -> Result<Vec<u8>, SpoolError> {
-    let line = serde_json::to_string(header).map_err(|e| SpoolError::Damaged {
+    let line = serde_json::to_vec(header).map_err(|e| SpoolError::Damaged {
         path: PathBuf::from(header.id().file_name()),
         why: e.to_string(),
     })?;
-    let mut bytes = Vec::with_capacity(line.len() + 1 + content.len());
-    bytes.extend_from_slice(line.as_bytes());
-    bytes.push(b'\n');
-    bytes.extend_from_slice(content);
-    Ok(bytes)
+    let begin = line.strip_suffix(b"}").unwrap_or(&line);
+    Ok([begin, line_end(begin, content).as_bytes(), b"\n", content].concat())
 }
 
 /// `path`: where the bytes are from.
@@ -176,15 +185,21 @@ pub(super) fn decode(mut bytes: Vec<u8>, path: &Path) -> Result<Stored, SpoolErr
     let damaged = |why: String| SpoolError::Damaged { path: path.to_owned(), why };
     let end = bytes.iter().take(HEADER_BYTES_MAX).position(|&byte| byte == b'\n');
     let end = end.ok_or_else(|| damaged("no header line".into()))?;
-    let header: Header = serde_json::from_slice(&bytes[..end]).map_err(|e| damaged(e.to_string()))?;
+    let (line, content) = (&bytes[..end], &bytes[end + 1..]);
+    let header: Header = serde_json::from_slice(line).map_err(|e| damaged(e.to_string()))?;
     if header.version != VERSION {
         return Err(damaged(format!("header version {} where {VERSION} is known", header.version)));
     }
-    let content = bytes.split_off(end + 1);
-    if report_key(&header.name, &content) != header.key {
-        return Err(damaged("content does not match its key".into()));
+    let (begin, crc) = line.split_at(end.saturating_sub(CRC_BYTES));
+    let is_whole = match crc.starts_with(CRC.as_bytes()) {
+        true => crc == line_end(begin, content).as_bytes(),
+        false => report_key(&header.name, content) == header.key,
+    };
+    if !is_whole {
+        return Err(damaged("it does not match its checksum".into()));
     }
-    Ok(Stored { header, content })
+    bytes.drain(..=end);
+    Ok(Stored { header, content: bytes })
 }
 
 /// The whole file. Its time of access is left alone: a file is read once, and noting that would be another write.
@@ -214,4 +229,47 @@ pub(super) fn read_header(path: &Path) -> Result<(Header, u64), SpoolError> {
     let header = serde_json::from_slice(&line)
         .map_err(|e| SpoolError::Damaged { path: path.to_owned(), why: e.to_string() })?;
     Ok((header, size - line.len() as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stored() -> Stored {
+        let (name, content) = ("a.1.data".to_owned(), b"<a>\n</a>".to_vec());
+        let key = report_key(&name, &content);
+        let (receive_ms, receiver, sequence) = (1_700_000_000_000, 2, 3);
+        let header = Header {
+            version: VERSION,
+            name,
+            receive_ms,
+            receiver,
+            sequence,
+            key,
+            shard: 7,
+            forwarded: false,
+        };
+        Stored { header, content }
+    }
+
+    #[test]
+    fn no_flipped_bit_makes_another_entry() {
+        let (stored, path) = (stored(), Path::new("entry"));
+        let bytes = encode(&stored.header, &stored.content).unwrap();
+        assert_eq!(decode(bytes.clone(), path).unwrap(), stored);
+        for bit in 0..bytes.len() * 8 {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            // In the name of the checksum's field it does no harm: the key is checked then.
+            assert!(decode(damaged, path).ok().is_none_or(|read| read == stored), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn an_entry_of_the_first_release_is_checked_by_its_key() {
+        let (stored, path) = (stored(), Path::new("entry"));
+        let line = serde_json::to_vec(&stored.header).unwrap();
+        assert_eq!(decode([&line[..], b"\n", &stored.content].concat(), path).unwrap(), stored);
+        assert!(decode([&line[..], b"\n<b>\n</a>"].concat(), path).is_err());
+    }
 }
