@@ -1,6 +1,6 @@
 //! Between nodes: one request, one reply, each a length, a line of JSON and content, over TLS with pinned keys.
 
-use crate::spool::{EntryId, Header, Intake, SpoolError, Stored};
+use crate::spool::{EntryId, Header, Intake, LARGE, SpoolError, Stored};
 use crate::tls::NodeKey;
 use elpis_watch::{Node, NodeId};
 use rustls::pki_types::ServerName;
@@ -37,6 +37,8 @@ const CONNECTIONS: usize = 32;
 pub(crate) enum Request {
     /// Keep this; the content follows.
     Put(Header),
+    /// Keep these; so many bytes of each follow, in their order. Not known to version 0.1.0.
+    PutAll(Vec<(Header, usize)>),
     /// These are committed.
     Delete(Vec<(u16, EntryId)>),
     /// What is there of these shards, after that place?
@@ -53,6 +55,8 @@ pub(crate) enum Request {
 pub(crate) enum Reply {
     /// It stands here; false: it had been committed here already.
     Kept(bool),
+    /// For each copy of a group, in its order.
+    Each(Vec<Reply>),
     Deleted,
     /// Sorted; true: there is more.
     Listed(Vec<(u16, EntryId)>, bool),
@@ -83,7 +87,7 @@ pub(crate) fn serve(intake: &Intake, request: Request) -> (Reply, Vec<u8>) {
             Some(Stored { header, content }) => (Reply::Content(header), content),
             None => (Reply::Gone, Vec::new()),
         }),
-        Request::Put(_) | Request::Judge => {
+        Request::Put(_) | Request::PutAll(_) | Request::Judge => {
             Ok((Reply::Refused("this is answered elsewhere".to_owned()), Vec::new()))
         }
     };
@@ -135,7 +139,7 @@ pub(crate) async fn read<T: DeserializeOwned>(
     if size > MESSAGE_BYTES {
         return Err(invalid("a message from another node is too large"));
     }
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(size.min(LARGE));
     stream.take(size as u64).read_to_end(&mut bytes).await?;
     if bytes.len() < size {
         return Err(io::ErrorKind::UnexpectedEof.into());

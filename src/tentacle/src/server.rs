@@ -3,6 +3,8 @@
 mod away;
 mod copies;
 mod files;
+mod groups;
+mod holder;
 mod relay;
 mod session;
 mod together;
@@ -11,25 +13,25 @@ pub use files::{FilterError, Filters};
 
 use crate::peer::{self, Peers};
 use crate::protocol;
-use crate::spool::{Header, Intake, LARGE, Limits, Spool, SpoolError};
+use crate::spool::{Intake, Limits, Spool, SpoolError};
 use crate::tls::NodeKey;
 use away::{Notices, TurnedAway};
 use copies::Copies;
 use elpis_tls::{Shown, TlsError};
 use elpis_watch::{Map, NodeId};
+use holder::Holder;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use together::Together;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 /// Time for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -207,7 +209,7 @@ pub async fn run(
             let listener = bind(address).await?;
             tracing::info!(%address, "spool port open");
             let judge = config.judge.clone();
-            let host = Host { intake: intake.clone(), copies: copies_from_others(intake.clone()), judge };
+            let host = Host { intake: intake.clone(), copies: Holder::new(intake.clone()), judge };
             tasks.spawn(serve_peers(listener, acceptor, Arc::new(host), tasks.clone(), stop.clone()));
             let peers = Arc::new(Peers::new(key));
             if let Some(path) = &config.relay {
@@ -223,7 +225,6 @@ pub async fn run(
     tracing::info!(address = %config.listen, tls = acceptor.is_some(), "tentacle server open");
     let copies = Copies::new(cluster.clone(), intake.clone(), peers);
     tasks.spawn(tidy(intake.clone(), stop.clone()));
-    let notices = Arc::new(Notices::new(config.turned_away.clone()));
     let (password, now) = watch::channel(config.password.clone());
     if let (None, Some(file)) = (&config.password, config.password_file.clone()) {
         password.send_replace(read_password(&file, None));
@@ -234,6 +235,30 @@ pub async fn run(
         let (shared, stop) = (shared.clone(), stop.clone());
         async move { shared.copies.keep(&stop).await }
     });
+    // A task, so that a connection begins on the thread that accepted it and wakes no other.
+    let agents = tokio::spawn(serve_agents(listener, acceptor, shared, tasks.clone(), stop));
+    if let Err(error) = AbortOnDropHandle::new(agents).await
+        && let Ok(panic) = error.try_into_panic()
+    {
+        std::panic::resume_unwind(panic);
+    }
+    tasks.close();
+    tasks.wait().await;
+    // The next process may be of a version that knows no journal.
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || intake.tidy(true)).await {
+        tracing::warn!(%error, "the spool's journal stays for the next start");
+    }
+    Ok(())
+}
+
+async fn serve_agents(
+    listener: TcpListener,
+    acceptor: Option<TlsAcceptor>,
+    shared: Arc<Shared>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+) {
+    let notices = Arc::new(Notices::new(shared.config.turned_away.clone()));
     let slots = Arc::new(Semaphore::new(shared.config.connections));
     while let Some((stream, peer)) = accept(&listener, &stop).await {
         let Ok(Some(slot)) = stop.run_until_cancelled(slots.clone().acquire_owned()).await.transpose() else {
@@ -250,13 +275,6 @@ pub async fn run(
             drop(slot);
         });
     }
-    tasks.close();
-    tasks.wait().await;
-    // The next process may be of a version that knows no journal.
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || intake.tidy(true)).await {
-        tracing::warn!(%error, "the spool's journal stays for the next start");
-    }
-    Ok(())
 }
 
 /// Keeps the spool's journal short.
@@ -351,9 +369,13 @@ async fn agent(
     }
     match (first[0] == 0x16, acceptor) {
         (true, Some(acceptor)) => {
-            let shaken = timeout(HANDSHAKE, acceptor.accept(stream)).await;
-            let stream = shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
-            session::run(shared, stream, peer, stop).await
+            // Boxed, or each plain connection would carry its kilobytes, too.
+            Box::pin(async {
+                let shaken = timeout(HANDSHAKE, acceptor.accept(stream)).await;
+                let stream = shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+                session::run(shared, stream, peer, stop).await
+            })
+            .await
         }
         (true, None) => Err(TurnedAway::Tls.into()),
         (false, _) if shared.config.plain_from.iter().any(|network| holds(*network, peer)) => {
@@ -380,16 +402,9 @@ fn holds((network, bits): (IpAddr, u8), peer: IpAddr) -> bool {
 /// What other nodes reach here.
 struct Host {
     intake: Arc<Intake>,
-    copies: Together<(Header, Vec<u8>), bool>,
+    copies: Holder,
     /// Socket of this node's judge.
     judge: Option<PathBuf>,
-}
-
-fn copies_from_others(intake: Arc<Intake>) -> Together<(Header, Vec<u8>), bool> {
-    Together::new(move |copies: &[(Header, Vec<u8>)]| {
-        let copies: Vec<_> = copies.iter().map(|(header, content)| (header, content.as_slice())).collect();
-        intake.take_copies(&copies)
-    })
 }
 
 async fn serve_peers(
@@ -421,17 +436,8 @@ async fn serve_peer(stream: TcpStream, acceptor: TlsAcceptor, host: &Host) -> io
         let intake = host.intake.clone();
         let (reply, content) = match request {
             peer::Request::Judge => return relay::to_judge(stream, host.judge.clone()).await,
-            peer::Request::Put(header) => {
-                let (shard, id, is_large) = (header.shard, header.id(), content.len() >= LARGE);
-                let reply = match host.copies.take((header, content), is_large).await {
-                    Ok(true) => Ok(true),
-                    Ok(false) => intake.needs(shard, id),
-                    Err(error) => Err(error),
-                };
-                let reply =
-                    reply.map_or_else(|error| peer::Reply::Refused(error.to_string()), peer::Reply::Kept);
-                (reply, Vec::new())
-            }
+            peer::Request::Put(header) => (host.copies.put(header, content).await, Vec::new()),
+            peer::Request::PutAll(files) => (host.copies.put_all(files, &content).await, Vec::new()),
             request => tokio::task::spawn_blocking(move || peer::serve(&intake, request)).await?,
         };
         timeout(PEER_IDLE, peer::write(&mut stream, reply, &content)).await??;

@@ -1,6 +1,7 @@
 //! Two copies of every accepted file, and the way of each to the shard's owner.
 
 use super::Cluster;
+use super::groups::Groups;
 use super::together::Together;
 use crate::peer::{Peers, Reply, Request};
 use crate::spool::{Accepted, Entry, EntryId, Header, Intake, LARGE, Offer, Quiet, SpoolError, Stored};
@@ -12,9 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-/// Time the owner has to take a copy before another node is asked.
-const PUT: Duration = Duration::from_secs(1);
-/// Time for the other questions.
+/// Time for a question to another node.
 const ASK: Duration = Duration::from_secs(5);
 /// Pause between rounds of keeping.
 const ROUND: Duration = Duration::from_millis(500);
@@ -28,6 +27,7 @@ pub(super) struct Copies {
     intake: Arc<Intake>,
     accepted: Together<File, Accepted>,
     peers: Option<Arc<Peers>>,
+    groups: Option<Groups>,
     local_only: AtomicU64,
 }
 
@@ -76,7 +76,8 @@ impl Copies {
         let accepted = Together::new(move |files: &[File]| {
             accepts.accept_all(&files.iter().map(File::offer).collect::<Vec<_>>())
         });
-        Copies { cluster, intake, accepted, peers, local_only: AtomicU64::new(0) }
+        let groups = peers.clone().map(|peers| Groups::new(cluster.clone(), peers));
+        Copies { cluster, intake, accepted, peers, groups, local_only: AtomicU64::new(0) }
     }
 
     /// Accepts a file here and on a second node. False = here only.
@@ -107,13 +108,13 @@ impl Copies {
     }
 
     /// At the owner, or where it is us or does not take it, on the next live node by rendezvous hash.
-    async fn second_copy(&self, header: &Header, content: &[u8]) -> bool {
+    async fn second_copy(&self, header: &Header, content: &Arc<Vec<u8>>) -> bool {
+        let Some(groups) = &self.groups else { return false };
         let map = self.cluster.map();
         for id in order(&map, header.shard, self.cluster.node) {
             let Some(node) = map.nodes.get(&id) else { continue };
-            match self.ask(id, node, &Request::Put(header.clone()), content, PUT).await {
-                Ok((Reply::Kept(_), _)) => return true,
-                Ok((reply, _)) => tracing::warn!(node = id, ?reply, "odd answer to a copy"),
+            match groups.put(id, node, header, content).await {
+                Ok(()) => return true,
                 Err(error) => tracing::info!(node = id, %error, "copy not taken"),
             }
         }

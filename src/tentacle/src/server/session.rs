@@ -24,7 +24,7 @@ pub(super) async fn run(
     let config = &shared.config;
     let password = shared.password.borrow().clone();
     let mut session = Session::new(config.session.clone(), password.as_deref(), Instant::now());
-    let mut chunk = vec![0; 16 * 1024];
+    let mut chunk = Vec::with_capacity(16 * 1024);
     loop {
         while let Some(action) = session.action() {
             let answer = match action {
@@ -56,7 +56,8 @@ pub(super) async fn run(
         let Some(deadline) = session.deadline() else {
             return Err(io::Error::other("the session neither waits nor acts"));
         };
-        let read = timeout_at(deadline.into(), stop.run_until_cancelled(stream.read(&mut chunk))).await;
+        chunk.clear();
+        let read = timeout_at(deadline.into(), stop.run_until_cancelled(stream.read_buf(&mut chunk))).await;
         match read {
             Err(_) => session.expire(Instant::now()),
             Ok(None) => return Ok(()),

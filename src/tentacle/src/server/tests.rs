@@ -294,6 +294,111 @@ async fn two_copies_deletion_on_both_and_take_over() {
     stop.cancel();
 }
 
+/// A file from each of 32 senders at once; their names, in order.
+async fn send_at_once(server: &Server) -> Vec<String> {
+    open(server.address).await;
+    let names: Vec<String> = (10..42).map(|sender| format!("{sender}.data")).collect();
+    let mut senders = tokio::task::JoinSet::new();
+    for (size, name) in (1..).zip(&names) {
+        let (config, file) = (server.client(Tls::Off), (name.clone(), name.repeat(size).into_bytes()));
+        senders.spawn(async move { client::send_contents(&config, &[file]).await.unwrap() });
+    }
+    senders.join_all().await;
+    names
+}
+
+fn names_at(servers: &[&Server]) -> Vec<String> {
+    let mut names = Vec::new();
+    for spool in servers.iter().map(|server| server.spool()) {
+        names.extend(spool.entries(5).unwrap().iter().map(|entry| spool.read(entry).unwrap().header.name));
+    }
+    names.sort();
+    names
+}
+
+#[tokio::test]
+async fn what_the_owner_refuses_of_a_group_goes_to_another_node() {
+    let (a, mut b, c) = (prepare("a"), prepare("b"), prepare("c"));
+    b.config.spool_limits.entries = 10;
+    let map = watch::Sender::new(map_of(&[&a, &b, &c], 2, 1));
+    let stop = CancellationToken::new();
+    (1..).zip([&a, &b, &c]).for_each(|(id, server)| server.start(id, &map, &stop));
+    until("readiness of the owner", || b.spool().readiness().len() == 4096).await;
+    let sent = send_at_once(&a).await;
+    let mut copied = names_at(&[&b, &c]);
+    copied.dedup();
+    assert_eq!((copied, names_at(&[&b]).len()), (sent, 10));
+    stop.cancel();
+}
+
+#[tokio::test]
+async fn copies_pass_an_owner_that_hangs() {
+    let (a, b, c) = (prepare("a"), prepare("b"), prepare("c"));
+    let map = watch::Sender::new(map_of(&[&a, &b, &c], 2, 1));
+    let stop = CancellationToken::new();
+    let _silent = TcpListener::bind(&b.node.spool_address).await.unwrap();
+    a.start(1, &map, &stop);
+    c.start(3, &map, &stop);
+    open(c.config.spool_listen.unwrap()).await;
+    assert_eq!(send_at_once(&a).await, names_at(&[&c]));
+    stop.cancel();
+}
+
+#[rstest::rstest]
+#[case::hangs_up_as_the_first_release(false)]
+#[case::stalls(true)]
+#[tokio::test]
+async fn a_node_that_takes_no_group_has_each_copy_before_the_agent_is_told(#[case] stalls: bool) {
+    let (a, old) = (prepare("a"), prepare("old"));
+    let map = watch::Sender::new(map_of(&[&a, &old], 2, 1));
+    let stop = CancellationToken::new();
+    let cluster = Cluster { node: 2, map: map.subscribe(), now_ms: Arc::new(|| 1_000) };
+    let acceptor =
+        TlsAcceptor::from(NodeKey::open(&old.config.node_key).unwrap().acceptor(&cluster).unwrap());
+    let listener = TcpListener::bind(&old.node.spool_address).await.unwrap();
+    let kept = watch::Sender::new(std::collections::BTreeSet::new());
+    let copied = kept.subscribe();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (shaken, kept) = (acceptor.accept(stream), kept.clone());
+            tokio::spawn(async move {
+                let mut stream = shaken.await.unwrap();
+                while let Ok((peer::Request::Put(header), _)) = peer::read(&mut stream).await {
+                    kept.send_modify(|names| names.extend([header.name]));
+                    peer::write(&mut stream, peer::Reply::Kept(true), &[]).await.unwrap();
+                }
+                if stalls {
+                    std::future::pending::<()>().await;
+                }
+            });
+        }
+    });
+    a.start(1, &map, &stop);
+    let sent = send_at_once(&a).await;
+    assert_eq!(*copied.borrow(), sent.into_iter().collect());
+    stop.cancel();
+}
+
+#[tokio::test]
+async fn each_copy_of_a_group_has_its_own_answer() {
+    let (a, b) = (prepare("a"), prepare("b"));
+    let [here, there] = [(&a, 1), (&b, 2)].map(|(server, id)| Intake::open(server.spool(), id).unwrap());
+    let file = |name: &str| (here.accept(name, b"abc", 5, 1).unwrap().header().clone(), 3);
+    let files = vec![file("done.data"), file("damaged.data"), file("new.data")];
+    there.take_copy(&files[0].0, b"abc").unwrap();
+    there.spool().done(&there.entries(5).unwrap()[0]).unwrap();
+    let holder = Holder::new(Arc::new(there));
+    let put = async |contents: &[u8]| holder.put_all(files.clone(), contents).await;
+    use peer::Reply::{Each, Kept, Refused};
+    assert!(matches!(put(b"abcabcab").await, Refused(why) if why.contains("shorter")));
+    for _ in 0..2 {
+        assert!(
+            matches!(put(b"abcxyzabc").await, Each(all) if matches!(all[..], [Kept(false), Refused(_), Kept(true)]))
+        );
+        assert_eq!(names_at(&[&b]), ["new.data"]);
+    }
+}
+
 #[tokio::test]
 async fn a_server_reaches_the_judge_of_another_node() {
     let (mut one, mut two) = (prepare("a"), prepare("b"));

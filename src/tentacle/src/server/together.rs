@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 /// Files of a group.
 const FILES: usize = 256;
+const STOPPING: SpoolError = SpoolError::Full("the server is stopping");
 
 /// Takes in a group; an outcome for each, in their order.
 type Work<T, R> = Arc<dyn Fn(&[T]) -> Vec<Result<R, SpoolError>> + Send + Sync>;
@@ -36,26 +37,40 @@ impl<T: Send + 'static, R: Send + 'static> Together<T, R> {
     /// Takes a file in. `is_large`: others are not to wait for it.
     pub(super) async fn take(&self, file: T, is_large: bool) -> Result<R, SpoolError> {
         let (told, answer) = oneshot::channel();
-        let work = self.work.clone();
         if is_large {
+            let work = self.work.clone();
             tokio::task::spawn_blocking(move || take_in(&work, vec![(file, told)]));
-        } else if self.queue(file, told) {
-            let queue = self.queue.clone();
-            tokio::task::spawn_blocking(move || {
-                while let Some(group) = next(&queue) {
-                    // This thread's place has to come back, or later files wait for ever.
-                    let _ = catch_unwind(AssertUnwindSafe(|| take_in(&work, group)));
-                }
-            });
+        } else {
+            self.queue([(file, told)]);
         }
-        answer.await.unwrap_or(Err(SpoolError::Full("the server is stopping")))
+        answer.await.unwrap_or(Err(STOPPING))
     }
 
-    /// `true` = somebody has to begin with it.
-    fn queue(&self, file: T, told: oneshot::Sender<Result<R, SpoolError>>) -> bool {
+    /// Takes small files in; an outcome for each, in their order.
+    pub(super) async fn take_all(&self, files: Vec<T>) -> Vec<Result<R, SpoolError>> {
+        let (told, answers): (Vec<_>, Vec<_>) = files.iter().map(|_| oneshot::channel()).unzip();
+        self.queue(files.into_iter().zip(told));
+        let mut outcomes = Vec::with_capacity(answers.len());
+        for answer in answers {
+            outcomes.push(answer.await.unwrap_or(Err(STOPPING)));
+        }
+        outcomes
+    }
+
+    fn queue(&self, files: impl IntoIterator<Item = (T, oneshot::Sender<Result<R, SpoolError>>)>) {
         let mut queue = lock(&self.queue);
-        queue.waiting.push((file, told));
-        !std::mem::replace(&mut queue.is_busy, true)
+        queue.waiting.extend(files);
+        if std::mem::replace(&mut queue.is_busy, true) {
+            return;
+        }
+        drop(queue);
+        let (queue, work) = (self.queue.clone(), self.work.clone());
+        tokio::task::spawn_blocking(move || {
+            while let Some(group) = next(&queue) {
+                // This thread's place has to come back, or later files wait for ever.
+                let _ = catch_unwind(AssertUnwindSafe(|| take_in(&work, group)));
+            }
+        });
     }
 }
 
