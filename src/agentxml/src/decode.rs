@@ -2,9 +2,15 @@
 
 use crate::{Limits, XmlError};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use std::borrow::Cow;
 
 /// Decodes a file strictly: no replacement characters, no guessing beyond mark and declaration.
 pub fn decode(bytes: &[u8], limits: &Limits) -> Result<String, XmlError> {
+    text_of(bytes, limits).map(Cow::into_owned)
+}
+
+/// The same without a copy of what is UTF-8 already.
+pub(crate) fn text_of<'b>(bytes: &'b [u8], limits: &Limits) -> Result<Cow<'b, str>, XmlError> {
     if bytes.len() > limits.bytes {
         return Err(XmlError::TooLarge { found: bytes.len(), limit: limits.bytes });
     }
@@ -12,10 +18,9 @@ pub fn decode(bytes: &[u8], limits: &Limits) -> Result<String, XmlError> {
         return Err(XmlError::Empty);
     }
     let (encoding, body) = encoding(bytes)?;
-    match encoding.decode_without_bom_handling_and_without_replacement(body) {
-        Some(text) => Ok(text.into_owned()),
-        None => Err(XmlError::BadBytes(encoding.name())),
-    }
+    encoding
+        .decode_without_bom_handling_and_without_replacement(body)
+        .ok_or(XmlError::BadBytes(encoding.name()))
 }
 
 /// The encoding, and the file without its byte order mark.

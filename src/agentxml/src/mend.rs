@@ -1,7 +1,7 @@
 //! Files that are XML but for single characters: scripts print what they find, and one odd byte is no reason to lose all
 //! other values of a file.
 
-use crate::decode::{decode, encoding};
+use crate::decode::{encoding, text_of};
 use crate::report::parse;
 use crate::tree::allowed;
 use crate::{AgentReport, Limits, XmlError};
@@ -11,9 +11,9 @@ use encoding_rs::{UTF_8, WINDOWS_1252};
 /// so; nothing else is.
 ///
 /// # Errors
-/// As [`decode`] and [`parse`].
+/// As [`decode`](crate::decode()) and [`parse`].
 pub fn read(bytes: &[u8], limits: &Limits) -> Result<AgentReport, XmlError> {
-    let strict = decode(bytes, limits).and_then(|text| parse(&text, limits));
+    let strict = text_of(bytes, limits).and_then(|text| parse(&text, limits));
     let Err(error @ (XmlError::BadBytes(_) | XmlError::BadCharacter { .. })) = strict else { return strict };
     // What is wrong with it besides is not worth a second message.
     let mended = mend(bytes).and_then(|text| parse(&text, limits).ok());

@@ -3,11 +3,21 @@
 
 use crate::Limits;
 use crate::report::{AgentReport, ReportModule, tag_name};
+use memchr::memchr2_iter;
 
 /// Nesting of a tag in a module.
 const DEPTH: usize = 3;
 /// Room made at a module's first tag.
 const TAGS: usize = 4;
+/// Which bytes names are made of.
+static OF_NAMES: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0_u8);
+    while byte.is_ascii() {
+        table[byte as usize] = byte.is_ascii_alphanumeric() || byte == b'_';
+        byte += 1;
+    }
+    table
+};
 
 /// Reads a report of the plain form; `None` = it has another one, or is past a limit. Every character is allowed in XML.
 pub(crate) fn parse(text: &str, limits: &Limits) -> Option<AgentReport> {
@@ -58,10 +68,7 @@ impl<'t> Rest<'t, '_> {
     }
 
     fn name(&mut self) -> Option<&'t str> {
-        let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-        let end = self.text.bytes().position(|byte| !is_of_name(byte))?;
-        let (name, rest) = self.text.split_at(end);
-        self.text = rest;
+        let name = self.up_to(self.text.bytes().position(|byte| !OF_NAMES[usize::from(byte)])?);
         name.starts_with(|c: char| !c.is_ascii_digit()).then_some(name)
     }
 
@@ -124,24 +131,26 @@ impl<'t> Rest<'t, '_> {
         Some(name.and_then(|name| module.of(name, module_type.unwrap_or_default(), value)))
     }
 
-    /// The text of a tag, up to its end.
+    /// The text of a tag, up to its end or to the first thing that is not plain.
     fn content(&mut self) -> Option<&'t str> {
-        let (text, rest) = if let Some(rest) = self.text.strip_prefix("<![CDATA[") {
-            rest.split_once("]]>")?
+        // A Windows line break is one character, and so is a reference.
+        let text = if self.take("<![CDATA[").is_some() {
+            let bytes = self.text.as_bytes();
+            let ends = |at: &usize| bytes[*at] == b'\r' || bytes[*at..].starts_with(b"]]>");
+            let text = self.up_to(memchr2_iter(b']', b'\r', bytes).find(ends)?);
+            self.take("]]>")?;
+            text
         } else {
-            let end = self.text.bytes().position(|byte| byte == b'<')?;
-            let (text, rest) = self.text.split_at(end);
-            if text.bytes().any(|byte| matches!(byte, b'&' | b']')) {
-                return None;
-            }
-            (text, rest)
+            self.up_to(self.text.bytes().position(|byte| matches!(byte, b'<' | b'&' | b']' | b'\r'))?)
         };
-        // A Windows line break is one character.
-        if text.len() > self.limits.text || text.bytes().any(|byte| byte == b'\r') {
-            return None;
-        }
-        self.text = rest;
-        Some(text)
+        (text.len() <= self.limits.text).then_some(text)
+    }
+
+    /// `end`: the place of an ASCII character.
+    fn up_to(&mut self, end: usize) -> &'t str {
+        let text;
+        (text, self.text) = self.text.split_at(end);
+        text
     }
 }
 

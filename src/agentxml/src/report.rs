@@ -4,44 +4,6 @@ use crate::tree::{self, Element};
 use crate::{Limits, XmlError, plain};
 use std::borrow::Cow;
 
-/// Tags that modules usually have, in order: their names are not copied.
-const USUAL: &[&str] = &[
-    "critical_instructions",
-    "critical_inverse",
-    "crontab",
-    "custom_id",
-    "description",
-    "disabled",
-    "each_ff",
-    "ff_timeout",
-    "ff_type",
-    "max",
-    "max_critical",
-    "max_warning",
-    "min",
-    "min_critical",
-    "min_ff_event",
-    "min_ff_event_critical",
-    "min_ff_event_normal",
-    "min_ff_event_warning",
-    "min_warning",
-    "module_ff_interval",
-    "module_group",
-    "module_interval",
-    "module_parent",
-    "post_process",
-    "quiet",
-    "status",
-    "str_critical",
-    "str_warning",
-    "tags",
-    "timestamp",
-    "unit",
-    "unknown_instructions",
-    "warning_instructions",
-    "warning_inverse",
-];
-
 /// A data file: header attributes and modules, as written; rules come later.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AgentReport {
@@ -81,6 +43,7 @@ pub struct ReportItem {
 
 impl AgentReport {
     /// An attribute of the root element, if it is there and not empty.
+    #[inline]
     pub fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes
             .iter()
@@ -108,6 +71,7 @@ impl AgentReport {
 
 impl ReportModule {
     /// Text of a tag, if it is there and not blank.
+    #[inline]
     pub fn tag(&self, name: &str) -> Option<&str> {
         self.tags
             .iter()
@@ -121,14 +85,15 @@ impl ReportModule {
         if name.trim().is_empty() {
             return None;
         }
-        self.name = name.replace(['\n', '\r'], "");
-        module_type.clone_into(&mut self.module_type);
+        let has_breaks = name.bytes().any(|byte| matches!(byte, b'\n' | b'\r'));
+        self.name = if has_breaks { name.replace(['\n', '\r'], "") } else { name.to_owned() };
+        self.module_type = module_type.to_owned();
         if self.items.is_empty() {
-            let is_log = module_type.trim().eq_ignore_ascii_case("log4x");
-            let value = value.or_else(|| self.tag("severity").filter(|_| is_log));
+            let is_log = || module_type.trim().eq_ignore_ascii_case("log4x");
+            let value = value.or_else(|| self.tag("severity").filter(|_| is_log()));
             let timestamp = || self.tag("timestamp").map(str::to_owned);
             let item = value.map(|value| ReportItem { value: value.to_owned(), timestamp: timestamp() });
-            self.items.extend(item);
+            self.items = item.into_iter().collect();
         }
         Some(self)
     }
@@ -186,8 +151,50 @@ fn module(element: &Element<'_>) -> Option<ReportModule> {
 
 /// A tag's name, not copied where it is a usual one.
 pub(crate) fn tag_name(name: &str) -> Cow<'static, str> {
-    let usual = USUAL.binary_search(&name).ok().and_then(|at| USUAL.get(at));
-    usual.map_or_else(|| Cow::Owned(name.to_owned()), |usual| Cow::Borrowed(*usual))
+    macro_rules! usual {
+        ($($usual:literal,)*) => {
+            match name {
+                $($usual => Cow::Borrowed($usual),)*
+                _ => Cow::Owned(name.to_owned()),
+            }
+        };
+    }
+    usual![
+        "critical_instructions",
+        "critical_inverse",
+        "crontab",
+        "custom_id",
+        "description",
+        "disabled",
+        "each_ff",
+        "ff_timeout",
+        "ff_type",
+        "max",
+        "max_critical",
+        "max_warning",
+        "min",
+        "min_critical",
+        "min_ff_event",
+        "min_ff_event_critical",
+        "min_ff_event_normal",
+        "min_ff_event_warning",
+        "min_warning",
+        "module_ff_interval",
+        "module_group",
+        "module_interval",
+        "module_parent",
+        "post_process",
+        "quiet",
+        "status",
+        "str_critical",
+        "str_warning",
+        "tags",
+        "timestamp",
+        "unit",
+        "unknown_instructions",
+        "warning_instructions",
+        "warning_inverse",
+    ]
 }
 
 /// An item of a data list: `<value>` and `<timestamp>`, or its bare text.
@@ -195,14 +202,4 @@ fn list_item(data: &Element<'_>) -> ReportItem {
     let value = data.child_text("value").or_else(|| data.attribute("value")).unwrap_or(&data.text);
     let timestamp = data.child_text("timestamp").or_else(|| data.attribute("timestamp"));
     ReportItem { value: value.to_owned(), timestamp: timestamp.map(str::to_owned) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn usual_tags_stand_in_order_and_each_is_found() {
-        assert!(USUAL.is_sorted_by(|a, b| a < b));
-    }
 }

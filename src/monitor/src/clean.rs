@@ -1,6 +1,7 @@
 //! From delivered text to a value (docs/monitoring.md, "Values", "Counters").
 
 use crate::{Kind, Module, ModuleState, Reading};
+use std::borrow::Cow;
 
 /// A value that may be judged, or why there is none.
 #[derive(Clone, Debug, PartialEq)]
@@ -14,7 +15,8 @@ pub(crate) enum Cleaned {
 /// The number in a delivered text: decimal, first comma as dot, blanks around it allowed; no hex, no words, no
 /// infinity.
 pub fn parse_number(raw: &str) -> Option<f64> {
-    let text = raw.trim_matches([' ', '\t', '\n', '\r']).replacen(',', ".", 1);
+    let text = raw.trim_matches([' ', '\t', '\n', '\r']);
+    let text = if text.contains(',') { Cow::Owned(text.replacen(',', ".", 1)) } else { Cow::Borrowed(text) };
     let decimal = text.bytes().all(|b| b.is_ascii_digit() || matches!(b, b'+' | b'-' | b'.' | b'e' | b'E'));
     let number = if decimal { text.parse::<f64>().ok() } else { None };
     number.filter(|n| n.is_finite())
@@ -22,16 +24,24 @@ pub fn parse_number(raw: &str) -> Option<f64> {
 
 /// A number as the state row holds it.
 pub fn five_decimals(number: f64) -> String {
-    if let Some(text) = plain_decimals(number) {
-        return text;
-    }
+    rounded(number).0
+}
+
+/// That text, and the number that it stands for.
+fn rounded(number: f64) -> (String, f64) {
+    plain_decimals(number).unwrap_or_else(|| any_decimals(number))
+}
+
+fn any_decimals(number: f64) -> (String, f64) {
     let text = format!("{number:.5}");
-    if text == "-0.00000" { "0.00000".to_owned() } else { text }
+    let text = if text == "-0.00000" { "0.00000".to_owned() } else { text };
+    let number = text.parse().unwrap_or(number);
+    (text, number)
 }
 
 /// The same for a number that is clearly nearer to one of its two neighbours with five decimals, as whatever was sent
 /// with at most five is: below 2^48 the product is off by less than 1/32.
-fn plain_decimals(number: f64) -> Option<String> {
+fn plain_decimals(number: f64) -> Option<(String, f64)> {
     const LIMIT: f64 = (1_u64 << 48) as f64;
     let scaled = number * 1e5;
     let rounded = scaled.round();
@@ -39,9 +49,19 @@ fn plain_decimals(number: f64) -> Option<String> {
         return None;
     }
     let whole = rounded as i64; // within 2^48
-    let sign = if whole < 0 { "-" } else { "" };
-    let (before, after) = (whole.unsigned_abs() / 100_000, whole.unsigned_abs() % 100_000);
-    Some(format!("{sign}{before}.{after:05}"))
+    // From the last digit on: `format!` is slow for what every value passes.
+    let (mut text, mut rest) = (Vec::with_capacity(16), whole.unsigned_abs());
+    while rest > 0 || text.len() < "0.00000".len() {
+        if text.len() == 5 {
+            text.push(b'.');
+        }
+        text.push(b'0' + (rest % 10) as u8);
+        rest /= 10;
+    }
+    text.extend((whole < 0).then_some(b'-'));
+    text.reverse();
+    // Both are exact, so their quotient is rounded as reading the text would round it.
+    Some((String::from_utf8(text).ok()?, whole as f64 / 1e5))
 }
 
 fn log_severity(word: &str) -> f64 {
@@ -111,9 +131,7 @@ fn worth(module: &Module, value: f64) -> Result<(String, f64), String> {
             module.min, module.max
         ));
     }
-    let text = five_decimals(value);
-    let number = text.parse().unwrap_or(value);
-    Ok((text, number))
+    Ok(rounded(value))
 }
 
 /// The value of a counter at its second reading (reading, time); `None` = there is none: it was reset, or is outside of
@@ -160,10 +178,10 @@ mod tests {
                 2 => -((bits >> 30) as f64) / 1e5,
                 _ => (bits >> 40) as f64 / 2e5,
             };
-            if let Some(text) = plain_decimals(number) {
+            if let Some((text, value)) = plain_decimals(number) {
                 short += 1;
-                let long = format!("{number:.5}");
-                assert_eq!(text, if long == "-0.00000" { "0.00000" } else { &long }, "{number:e}");
+                let long = any_decimals(number);
+                assert_eq!((text, value.to_bits()), (long.0, long.1.to_bits()), "{number:e}");
             }
         }
         assert!(short > 100_000, "{short}");

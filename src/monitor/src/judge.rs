@@ -28,7 +28,7 @@ pub(crate) fn judge(
     }
     let kind = module.module_type.kind();
     let hit = |threshold: &Threshold, default: Option<(f64, f64)>| match number {
-        Some(number) => Ok(in_range(threshold, default, number, previous.parse().unwrap_or(0.0))),
+        Some(number) => Ok(in_range(threshold, default, number, previous)),
         None => matches_text(threshold, text),
     };
     let (critical, warning) = match kind {
@@ -49,10 +49,10 @@ fn matches_text(threshold: &Threshold, text: &str) -> Result<bool, String> {
     Ok(threshold.text.find(text)?.is_some_and(|found| found != threshold.inverse))
 }
 
-fn in_range(threshold: &Threshold, default: Option<(f64, f64)>, value: f64, previous: f64) -> bool {
+fn in_range(threshold: &Threshold, default: Option<(f64, f64)>, value: f64, previous: &str) -> bool {
     let (min, max) = (threshold.min, threshold.max);
     if threshold.percentage {
-        return in_percentage(min, max, value, previous);
+        return in_percentage(min, max, value, previous.parse().unwrap_or(0.0));
     }
     match default {
         Some((low, high)) if min == max => value >= low && value < high,

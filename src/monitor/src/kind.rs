@@ -106,7 +106,7 @@ impl ModuleType {
 
     /// Values come when they come: no unknown detection, every sample is stored.
     pub fn is_async(self) -> bool {
-        self.name().contains("async")
+        self.name().starts_with("async")
     }
 
     /// A network check has such a type. The values of a script may have it, too: see [`crate::Module::is_check`].

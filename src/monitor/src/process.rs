@@ -79,7 +79,8 @@ impl ModuleState {
             && [self.ff_normal, self.ff_warning, self.ff_critical] == [*ff_normal, *ff_warning, *ff_critical]
             && [self.ff_start_utimestamp, self.last_status_change, self.last_unknown_update]
                 == [*ff_start_utimestamp, *last_status_change, *last_unknown_update]
-            && self.last_error == *last_error
+            // Not by `==`: with AVX-512, `memcmp` is slow on the dangling pointers of empty texts.
+            && self.last_error.bytes().eq(last_error.bytes())
     }
 
     fn same_row(&self, other: &ModuleState) -> bool {
@@ -98,6 +99,9 @@ pub fn interval_of(agent: &Agent, module: &Module) -> u32 {
 
 fn next_interval(agent: &Agent, module: &Module, ctx: &Context<'_>) -> u32 {
     let interval = interval_of(agent, module);
+    if module.cron.is_empty() {
+        return interval;
+    }
     cron::next_delay(&module.cron, ctx.now + ctx.local_offset_s, i64::from(interval))
         .try_into()
         .unwrap_or(interval)
