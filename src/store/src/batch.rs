@@ -141,6 +141,14 @@ pub struct AgentSeen {
     pub of_check: bool,
 }
 
+impl AgentSeen {
+    /// It teaches nothing but the times.
+    fn is_only_heard(&self) -> bool {
+        let AgentSeen { agent, last_contact, last_remote_contact, of_check, .. } = *self;
+        *self == AgentSeen { agent, last_contact, last_remote_contact, of_check, ..AgentSeen::default() }
+    }
+}
+
 /// What a report teaches about a module that stands. `None` = as it is.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ModuleSeen {

@@ -6,6 +6,8 @@ use sqlx::{Arguments, AssertSqlSafe, Encode, MySql, Type};
 
 /// Row counts of a statement. A rest is rounded up by repeating its last row where that changes nothing.
 const SHAPES: [usize; 11] = [1000, 512, 256, 128, 64, 32, 16, 8, 4, 2, 1];
+/// Repeated rows that cost less than one more statement: each is a look-up and an update.
+const PADDING: usize = 8;
 /// Bound bytes of one statement; far below the smallest packet limit in use (16 MiB).
 const MAX_BYTES: usize = 4 << 20;
 
@@ -90,8 +92,7 @@ impl Bulk {
     fn shape(&self, n: usize) -> (usize, usize) {
         let down = SHAPES.iter().copied().find(|shape| *shape <= n).unwrap_or(1);
         let up = SHAPES.iter().rev().copied().find(|shape| *shape >= n).unwrap_or(down);
-        // A fifth more rows costs less than one more statement.
-        if self.repeatable && n > 4 && up - n <= n / 5 { (up, n) } else { (down, down) }
+        if self.repeatable && n > 4 && up - n <= (n / 5).min(PADDING) { (up, n) } else { (down, down) }
     }
 }
 
@@ -130,7 +131,7 @@ mod tests {
             [bulk.shape(1), bulk.shape(3), bulk.shape(120), bulk.shape(300)],
             [(1, 1), (2, 2), (128, 120), (256, 256)]
         );
-        assert_eq!((bulk.shape(900), bulk.shape(1000)), ((1000, 900), (1000, 1000)));
+        assert_eq!((bulk.shape(900), bulk.shape(995)), ((512, 512), (1000, 995)));
         bulk.repeatable = false;
         assert_eq!(bulk.shape(120), (64, 64));
     }

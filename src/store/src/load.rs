@@ -109,7 +109,7 @@ impl Store {
         }
         let mut conn = self.acquire().await?;
         for chunk in keys.chunks(KEYS) {
-            let padded = if chunk.len() <= 32 { 32 } else { KEYS };
+            let padded = chunk.len().next_power_of_two();
             let rows: Vec<(Vec<u8>, i64)> = run!(conn, "reading known reports", |c| {
                 let mut query = sqlx::query_as(AssertSqlSafe(list(KNOWN, "", padded)));
                 for key in fill(chunk, padded) {

@@ -8,6 +8,7 @@
 use crate::ServerKind;
 use crate::batch::write::StateRow;
 use elpis_monitor::{AgentId, Module, ModuleId, ModuleState};
+use foldhash::HashMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -157,9 +158,9 @@ fn place(kind: ServerKind) -> usize {
 pub struct States {
     pub(crate) rows: BTreeMap<ModuleId, (AgentId, ModuleState)>,
     /// Those of which only value and time of the last stored sample changed: whose they are, in which row of the agent.
-    values: BTreeMap<ModuleId, ((AgentId, u8), ModuleState)>,
+    values: HashMap<ModuleId, ((AgentId, u8), ModuleState)>,
     /// How many values of an agent's row changed.
-    changed: BTreeMap<(AgentId, u8), usize>,
+    changed: HashMap<(AgentId, u8), usize>,
     /// Bases of rates and differences: raw value, time.
     pub(crate) bases: BTreeMap<ModuleId, (f64, i64)>,
     pub(crate) contacts: BTreeMap<(AgentId, u8), Contact>,

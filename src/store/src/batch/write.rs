@@ -10,7 +10,7 @@ use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, BTreeSet};
 
 mod tables;
-use tables::{BASES, CONTACTS, COUNTS, EVENTS, NUMBERS, REPORTS, STATES, TEXTS, UNFORCE};
+use tables::{BASES, CONTACTS, COUNTS, EVENTS, FIRST_NUMBERS, NUMBERS, REPORTS, STATES, TEXTS, UNFORCE};
 #[cfg(feature = "testdb")]
 pub(crate) use tables::{texts, texts_of_jobs, texts_of_operators, texts_of_results};
 
@@ -30,6 +30,10 @@ statements! {
         a.os_version=COALESCE(v.ov, a.os_version), a.`interval`=COALESCE(v.iv, a.`interval`), \
         a.address=COALESCE(v.ad, a.address), a.id_parent=COALESCE(v.pa, a.id_parent), \
         a.timezone_offset=COALESCE(v.tz, a.timezone_offset), a.disabled=COALESCE(v.di, a.disabled)";
+    /// The same where nothing but these times changed, as with nearly every report.
+    HEARD = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
+        lr BIGINT PATH '$.r')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
+        SET a.last_contact=GREATEST(a.last_contact, v.lc), a.last_remote_contact=GREATEST(a.last_remote_contact, v.lr)";
     MODULES = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', de TEXT PATH '$.d', \
         ex TEXT PATH '$.e', iv INT UNSIGNED PATH '$.n', wl DOUBLE PATH '$.wl', wu DOUBLE PATH '$.wu', \
         cl DOUBLE PATH '$.cl', cu DOUBLE PATH '$.cu')) v \
@@ -66,8 +70,8 @@ pub(super) struct Prepared<'a> {
     states: Vec<StateRow<'a>>,
     contacts: Vec<(AgentId, u8, &'a Contact, &'a [u8])>,
     counts: Vec<(AgentId, Counts)>,
-    /// As JSON, and how many.
-    agents: Option<(String, usize)>,
+    /// Their statement, they as JSON, and how many.
+    agents: Option<(&'static str, String, usize)>,
     reschedules: bool,
     modules: Option<String>,
     unforce: Vec<ModuleId>,
@@ -140,7 +144,9 @@ impl<'a> Prepared<'a> {
             .map_err(known_key)?;
         crate::info::repeats(c, &self.b.repeats).await?;
         self.ledger(c).await?;
-        NUMBERS
+        let has_ordinals = self.numbers.iter().any(|(row, _)| row.n > 0);
+        let numbers = if has_ordinals { NUMBERS } else { FIRST_NUMBERS };
+        numbers
             .run(
                 c,
                 &self.numbers,
@@ -148,7 +154,9 @@ impl<'a> Prepared<'a> {
                 |q, (row, number)| {
                     q.add(row.module.0);
                     q.add(row.utimestamp);
-                    q.add(row.n);
+                    if has_ordinals {
+                        q.add(row.n);
+                    }
                     q.add(*number);
                 },
             )
@@ -191,12 +199,12 @@ impl<'a> Prepared<'a> {
             )
             .await?;
         counts(c, &self.counts).await?;
-        if let Some((json, agents)) = &self.agents {
+        if let Some((statement, json, agents)) = &self.agents {
             if self.reschedules {
                 sqlx::query(RESCHEDULE).bind(now).bind(json).execute(&mut *c).await?;
                 sqlx::query(TELL).bind(json).execute(&mut *c).await?;
             }
-            let found = sqlx::query(AGENTS).bind(json).execute(&mut *c).await?.rows_affected();
+            let found = sqlx::query(*statement).bind(json).execute(&mut *c).await?.rows_affected();
             if !self.b.reports.is_empty() && found < *agents as u64 && !self.are_reported_there(c).await? {
                 // Deleted, and its change has not been read yet: the report has to make it anew.
                 return Err(StoreError::NotFound("agent of a report".to_owned()).into());
@@ -367,7 +375,7 @@ pub(crate) async fn events(c: &mut MySqlConnection, events: &[Event]) -> Result<
     Ok(())
 }
 
-fn agents_json(agents: &[AgentSeen]) -> (String, usize) {
+fn agents_json(agents: &[AgentSeen]) -> (&'static str, String, usize) {
     let mut merged: BTreeMap<AgentId, AgentSeen> = BTreeMap::new();
     for seen in agents {
         let entry =
@@ -377,6 +385,13 @@ fn agents_json(agents: &[AgentSeen]) -> (String, usize) {
         later(&mut entry.last_remote_contact, seen.last_remote_contact);
         macro_rules! take { ($($field:ident),*) => { $(if seen.$field.is_some() { entry.$field.clone_from(&seen.$field); })* } }
         take!(agent_version, os, os_version, interval_s, address, parent, timezone_offset_h, disabled);
+    }
+    if merged.values().all(AgentSeen::is_only_heard) {
+        let times = |a: &AgentSeen| {
+            format!(r#"{{"i":{},"c":{},"r":{}}}"#, a.agent.0, a.last_contact, a.last_remote_contact)
+        };
+        let list: Vec<String> = merged.values().map(times).collect();
+        return (HEARD, format!("[{}]", list.join(",")), list.len());
     }
     let text = |value: &Option<String>| value.as_deref().map(|text| cut(text, 255).to_owned());
     let list: Vec<serde_json::Value> = merged
@@ -390,7 +405,7 @@ fn agents_json(agents: &[AgentSeen]) -> (String, usize) {
         })
         .collect();
     let agents = list.len();
-    (serde_json::Value::Array(list).to_string(), agents)
+    (AGENTS, serde_json::Value::Array(list).to_string(), agents)
 }
 
 fn modules_json(modules: &[ModuleSeen]) -> String {

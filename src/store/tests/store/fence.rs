@@ -130,3 +130,22 @@ async fn a_takeover_waits_for_a_transaction_in_flight_and_then_shuts_it_out() {
     assert_eq!(count(&db, "treport_done").await, "0");
     assert!(matches!(store.commit(&batch(writer(1, 1), 1)).await, Err(CommitError::Fenced)));
 }
+
+#[tokio::test]
+async fn an_agents_times_never_go_back_whatever_else_it_teaches() {
+    let db = with_agent().await;
+    let store = db.store().await.unwrap();
+    store.register(&writer(1, 1)).await.unwrap();
+    for (key, last_contact, last_remote_contact, address, expected) in [
+        (1, 100, 90, None, "100|90|"),
+        (2, 110, 80, Some("10.0.0.1"), "110|90|10.0.0.1"),
+        (3, 105, 95, None, "110|95|10.0.0.1"),
+        (4, 105, 85, None, "110|95|10.0.0.1"),
+    ] {
+        let (agent, address) = (AgentId(1), address.map(str::to_owned));
+        let seen = AgentSeen { agent, last_contact, last_remote_contact, address, ..Default::default() };
+        store.commit(&Batch { agents: vec![seen], ..batch(writer(1, 1), key) }).await.unwrap();
+        let rows = db.rows("SELECT last_contact, last_remote_contact, address FROM tagent").await;
+        assert_eq!(rows.unwrap(), [expected]);
+    }
+}

@@ -14,6 +14,12 @@ pub(super) const NUMBERS: Bulk = Bulk {
     tail: " ON DUPLICATE KEY UPDATE data=VALUES(data)",
     repeatable: true,
 };
+/// Each is the first of its module in its second. The server pays for every placeholder.
+pub(super) const FIRST_NUMBERS: Bulk = Bulk {
+    head: "INSERT INTO tagent_data (id_agent_module, utimestamp, data) VALUES ",
+    row: "(?,?,?)",
+    ..NUMBERS
+};
 pub(super) const TEXTS: Bulk = Bulk {
     head: "INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) VALUES ",
     row: "(?,?,?,?)",
@@ -84,7 +90,10 @@ pub(crate) fn texts() -> Vec<String> {
 /// Those that the results of checks need.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts_of_results() -> Vec<String> {
-    [NUMBERS, TEXTS, BASES, STATES, CONTACTS, COUNTS, UNFORCE, EVENTS].iter().map(|b| b.text(2)).collect()
+    [NUMBERS, FIRST_NUMBERS, TEXTS, BASES, STATES, CONTACTS, COUNTS, UNFORCE, EVENTS]
+        .iter()
+        .map(|b| b.text(2))
+        .collect()
 }
 
 /// Those that jobs need.
