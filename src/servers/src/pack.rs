@@ -16,7 +16,7 @@ pub struct Pack {
     rows: Vec<Row>,
     /// Places in curves that late samples changed; `None` = the row goes.
     places: BTreeMap<(ModuleId, At), Option<Value>>,
-    ordinals: HashMap<(ModuleId, i64), u16>,
+    ordinals: foldhash::HashMap<(ModuleId, i64), u16>,
     /// Seconds of modules that may have stored samples already.
     again: BTreeSet<(ModuleId, i64)>,
     states: States,

@@ -6,7 +6,7 @@ use elpis_monitor::{
     ModuleState, Outcome, Past, Silence, Status, heard_agent, interval_of, plain_name, rejudge,
 };
 use elpis_store::{LoadedAgent, Seen};
-use std::collections::HashMap;
+use foldhash::{HashMap, HashMapExt as _};
 use std::num::NonZeroU64;
 
 /// A module and its state.

@@ -9,6 +9,7 @@ use elpis_monitor::{
     AgentId, AgentMode, FileTime, Module, ModuleId, ModuleType, Reading, Remark, Standing, plain_name,
 };
 use elpis_store::{AgentSeen, ModuleSeen};
+use foldhash::HashSetExt as _;
 use jiff::tz::TimeZone;
 use std::cell::{Cell, OnceCell};
 use std::collections::{HashMap, HashSet};
@@ -136,8 +137,9 @@ impl Lane {
         let held = self.roster.get_mut(id)?;
         let interval_s = held.agent.interval_s;
         let standing = held.past.take(FileTime { said: facts.time, received }, interval_s);
-        let (mut values, mut changes, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
-        let mut parents = Vec::new();
+        let mut values = Vec::with_capacity(report.modules.len());
+        let mut seen = foldhash::HashSet::with_capacity(report.modules.len());
+        let (mut changes, mut parents) = (Vec::new(), Vec::new());
         let names = Names::of(held);
         for module in &report.modules {
             let Some(stands) = names.find(&module.name).filter(|held| !held.module.disabled) else {

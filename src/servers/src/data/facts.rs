@@ -332,13 +332,12 @@ pub fn readings(
 ) -> (Vec<Value>, Vec<String>) {
     let given_status = module.tag("status").and_then(status_from_word);
     let clock = Clock { zone, offset_h: facts.offset_h, received };
-    let (mut values, mut remarks) = (Vec::new(), Vec::new());
-    let single = module.tag("timestamp").is_some();
+    let (mut values, mut remarks) = (Vec::with_capacity(module.items.len()), Vec::new());
     for item in &module.items {
         let own = item.timestamp.as_ref().map(|own| clock.read(own));
         let time = match own {
             Some(Ok(time)) => Some(time),
-            Some(Err(why)) if single => {
+            Some(Err(why)) if module.tag("timestamp").is_some() => {
                 remarks.push(format!("its value has the time of the file: {why}"));
                 None
             }

@@ -225,7 +225,7 @@ impl Lane {
             }
             self.tick();
             self.hand_over();
-            self.take_reports()?;
+            self.take_reports().await?;
             self.make_lacking();
             self.ask_for_late();
             self.take_delivery();
@@ -316,7 +316,7 @@ impl Lane {
 
     fn read_files(&mut self) {
         if self.may_read() {
-            self.spooled.read(BATCH);
+            self.spooled.read(self.open.to_read());
         }
     }
 

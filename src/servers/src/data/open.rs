@@ -6,12 +6,14 @@ use elpis_tentacle::spool::{Entry, EntryId, Spool};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Values that make a batch, and that are read at once.
+/// Values of files that are read at once, if so many wait: they share one question for their keys, and one commit.
+const READ: usize = 4000;
+/// Values that make a batch.
 pub(super) const BATCH: usize = 1000;
 /// A batch that writes less waits for more files, if they are there already: most values of an agent do not change.
 const LIGHT: usize = 400;
 /// Values of a batch that writes little, and of one that waits for the writer.
-const BATCH_MAX: usize = 5000;
+const BATCH_MAX: usize = 2 * READ;
 /// Results of checks alone begin a transaction this often at most.
 const GATHER: Duration = Duration::from_millis(250);
 
@@ -35,6 +37,11 @@ impl Open {
     pub(super) fn is_full(&self) -> bool {
         let heavy = self.pack.writes() >= LIGHT && self.pack.values() >= BATCH;
         heavy || !self.has_room() || self.finish.len() >= BATCH
+    }
+
+    /// Values of files to read next. They leave room for results: while there is none, nobody is taken for silent.
+    pub(super) fn to_read(&self) -> usize {
+        READ.saturating_sub(self.pack.values()).max(BATCH)
     }
 
     /// Results may still come in while the writer is busy.

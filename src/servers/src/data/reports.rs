@@ -18,6 +18,8 @@ use jiff::tz::TimeZone;
 use std::collections::VecDeque;
 
 pub(super) const DAY_S: i64 = 86_400;
+/// Values judged before the writers have a turn: they share the thread, and the database waits for their next statement.
+const IN_A_ROW: usize = 200;
 
 /// In their order.
 #[derive(Debug, Default)]
@@ -96,7 +98,8 @@ enum Taken {
 
 impl Lane {
     /// Takes reports into the open batch until one has to wait. A suspect has a batch to itself.
-    pub(super) fn take_reports(&mut self) -> Result<(), Stop> {
+    pub(super) async fn take_reports(&mut self) -> Result<(), Stop> {
+        let mut values = 0;
         while !self.is_asking && !self.open.is_alone && self.reports.late.is_none() {
             self.take_back();
             let Some(first) = self.reports.waiting.front() else { break };
@@ -122,8 +125,13 @@ impl Lane {
             }
             let Some(parsed) = self.reports.waiting.pop_front() else { break };
             self.reports.asked -= 1;
+            values += parsed.values();
             self.take_next(parsed, suspicion)?;
             self.open.is_alone = is_suspect && !self.open.is_empty();
+            if values >= IN_A_ROW {
+                values = 0;
+                tokio::task::yield_now().await;
+            }
         }
         Ok(())
     }
