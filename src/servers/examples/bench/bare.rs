@@ -2,14 +2,14 @@
 
 use anyhow::{Result, anyhow};
 use aws_lc_rs::digest::{SHA256, digest};
-use elpis_monitor::{AgentId, ModuleId, ModuleState, Status, Value};
+use elpis_monitor::{AgentId, Module, ModuleId, ModuleState, ModuleType, Status, Value};
 use elpis_store::testdb::TestDb;
 use elpis_store::{AgentSeen, Batch, Row, Seen, ServerKind, Store, Writer};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const CONNECTIONS: [usize; 3] = [1, 2, 4];
-const ROWS: [usize; 3] = [500, 1000, 2000];
+const ROWS: [usize; 3] = [1000, 2000, 4000];
 const EACH: Duration = Duration::from_secs(4);
 
 type Modules = Vec<(AgentId, Vec<ModuleId>)>;
@@ -29,6 +29,9 @@ pub(crate) async fn best(db: &TestDb) -> Result<f64> {
     let store = db.store().await.map_err(|e| anyhow!(e))?;
     let writer = Writer { name: "bench/bare".into(), session: 1, incarnation: 1 };
     store.register(&writer).await?;
+    // With both, values go into the agents' rows, as the data server has them.
+    store.set_values_known(true);
+    store.settings().await?;
     let mut best = 0.0f64;
     for (turn, connections) in CONNECTIONS.into_iter().enumerate() {
         for rows in ROWS {
@@ -96,8 +99,13 @@ fn add(batch: &mut Batch, agent: AgentId, modules: &[ModuleId], time: i64) {
             current_interval: 60,
             ..ModuleState::default()
         };
-        seen.set(ServerKind::Data, u16::try_from(position).unwrap(), time, time);
-        batch.states.save(agent, *module, state);
+        let module = Module {
+            id: *module,
+            position: u16::try_from(position).unwrap(),
+            ..Module::with_defaults(agent, "", ModuleType::GENERIC_DATA)
+        };
+        seen.record(&module, &state);
+        batch.states.save_value(&module, state);
     }
     batch.states.heard(agent, ServerKind::Data, time, &seen);
     batch.agents.push(AgentSeen {

@@ -91,7 +91,7 @@ impl Cluster<'_> {
             ways.push((format!("gate of {gate}"), way));
         }
         let mut bench = Bench::open(self.program, db, ways[0].1.clone())?;
-        bench.drain(1, MODULES, "agents and modules made").await?;
+        bench.prepare().await?;
         let mut rates = vec![Vec::new(); ways.len()];
         for _ in 0..TURNS {
             for ((name, way), rates) in ways.iter().zip(&mut rates) {

@@ -18,6 +18,8 @@ use tokio::time::sleep;
 const LOOK: Duration = Duration::from_millis(50);
 /// A program that has done nothing by then looks for files, as earlier versions did, and not into the spool's journal.
 const READS: Duration = Duration::from_secs(5);
+/// So few files of each agent only prepare a measurement.
+const UNMEASURED: u32 = 2;
 /// For the first commit.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -35,7 +37,7 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
     let way = db.endpoint();
     let mut bench = Bench::open(program, db, way)?;
-    bench.drain(1, MODULES, "agents and modules made").await?;
+    bench.prepare().await?;
     let all = bench.drain(files, MODULES, "all values changing").await?;
     bench.drain(1, MODULES / 10, "settled").await?;
     let tenth = bench.drain(files * 2, MODULES / 10, "10 % changing").await?;
@@ -62,7 +64,7 @@ pub(crate) async fn stored(program: &Path, files: u32) -> Result<f64> {
     let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
     let way = db.endpoint();
     let mut bench = Bench::open(program, db, way)?;
-    bench.drain(1, MODULES, "agents and modules made").await?;
+    bench.prepare().await?;
     let rate = bench.drain(files, MODULES, "all values changing").await?;
     forget_samples(&bench.db).await?;
     Ok(rate)
@@ -93,7 +95,7 @@ pub(crate) async fn alerts(program: &Path, files: u32, report: &mut Report) -> R
     let put = PutWay { name: "Nobody".into(), wanted: wanted(&[("to", "nobody@example.org")]) };
     store.ordered(&operator, &put, 0).await?;
     let mut bench = Bench::open(program, db, way)?;
-    bench.drain(1, MODULES, "agents and modules made").await?;
+    bench.prepare().await?;
     let (mut with, mut without) = (Vec::new(), Vec::new());
     for _ in 0..TURNS {
         for (off, rates) in [("yes", &mut without), ("no", &mut with)] {
@@ -129,6 +131,11 @@ impl Bench<'_> {
         Ok(Bench { program, db, node: NodeAgent::serve(way), folder, spooled })
     }
 
+    /// Has agents and modules made. The first two values of a module change its state, later ones do not.
+    pub(crate) async fn prepare(&mut self) -> Result<()> {
+        self.drain(UNMEASURED, MODULES, "agents and modules made").await.map(drop)
+    }
+
     /// Rows are written through another way from now on.
     pub(crate) fn go(&mut self, way: Endpoint) {
         self.node.change(|map, _| {
@@ -138,7 +145,8 @@ impl Bench<'_> {
         });
     }
 
-    /// Fills the spool, lets a data server empty it; values a second from the first commit seen to the last.
+    /// Fills the spool, lets a data server empty it; values a second after the first fifth, during which it still
+    /// loads its shards.
     pub(crate) async fn drain(&mut self, rounds: u32, changing: u32, what: &str) -> Result<f64> {
         let begin = Instant::now();
         let files = i64::try_from(self.spooled.fill(rounds, changing)?)?;
@@ -147,16 +155,17 @@ impl Bench<'_> {
         let before = stored().await;
         let server = Process::data_server(self.program, &self.node.socket, self.folder.path())?;
         let started = Instant::now();
-        let (mut since, mut from) = (started, before);
-        while from == before {
+        while stored().await == before {
             ensure!(started.elapsed() < PATIENCE, "{what}: nothing is stored after {PATIENCE:?}");
             if started.elapsed() > READS {
                 self.spooled.give_files()?;
             }
             sleep(LOOK).await;
-            (since, from) = (Instant::now(), stored().await);
         }
+        reached(stored, before + files / 5).await?;
+        let (since, from) = (Instant::now(), stored().await);
         let done = before + files;
+        ensure!(rounds <= UNMEASURED || from < done, "{what}: over too soon to be measured; raise --files");
         let seconds = (reached(stored, done).await? - since).as_secs_f64().max(0.001);
         let rate = (done - from) as f64 * f64::from(MODULES) / seconds;
         println!(

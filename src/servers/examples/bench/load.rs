@@ -34,13 +34,11 @@ pub(crate) enum Way {
     Zabbix,
 }
 
-impl Way {
-    /// Each connection with a handshake of its own: agents are started anew for each file.
-    pub(crate) fn tls() -> Result<Way> {
-        let mut config = client::that(Verifier::any())?.as_ref().clone();
-        config.resumption = Resumption::disabled();
-        Ok(Way::Tls(Arc::new(config).into()))
-    }
+/// Each connection with a handshake of its own: agents are started anew for each file.
+pub(crate) fn connector() -> Result<TlsConnector> {
+    let mut config = client::that(Verifier::any())?.as_ref().clone();
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config).into())
 }
 
 /// What is sent, where and how.

@@ -17,6 +17,7 @@ mod files;
 mod load;
 mod memory;
 mod network;
+mod pages;
 mod past;
 mod process;
 mod progress;
@@ -62,8 +63,10 @@ enum Part {
     Network,
     /// What the run ledger costs
     Ledger,
-    /// A network server with 100,000 modules
+    /// Tentacle, data and network server with 100,000 modules
     Memory,
+    /// Pages of the console with as many
+    Pages,
     /// What the database gate and acknowledging replicas cost
     Database,
 }
@@ -183,6 +186,9 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
     }
     if wanted(Part::Memory) {
         memory::run(program, report).await?;
+    }
+    if wanted(Part::Pages) {
+        pages::run(program, options.seconds, report).await?;
     }
     if wanted(Part::Database) {
         cost::run(program, options.files / 2, report).await?;

@@ -48,7 +48,7 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     let past = Past::new(&db, &there).await?;
     let way = db.endpoint();
     let mut bench = Bench::open(program, db, way)?;
-    bench.drain(1, MODULES, "agents and modules made").await?;
+    bench.prepare().await?;
     let mut rates = [Work::Nothing, Work::Moves, Work::Thins].map(|work| (work, Vec::new()));
     for _ in 0..TURNS {
         for (work, rates) in &mut rates {

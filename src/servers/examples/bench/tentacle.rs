@@ -6,7 +6,7 @@ mod free_port;
 use crate::answering;
 use crate::fake::{ME, NodeAgent};
 use crate::files::AGENTS;
-use crate::load::{Load, SENDERS, Way};
+use crate::load::{Load, SENDERS, Way, connector};
 use crate::process::Process;
 use crate::report::{Report, percentile};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -113,7 +113,7 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
 
 /// The same over TLS.
 pub(crate) async fn tls(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
-    let [files, most, p99_ms] = accepted(program, seconds, Way::tls()?).await?;
+    let [files, most, p99_ms] = accepted(program, seconds, Way::Tls(connector()?)).await?;
     report.rates.push(("files/s over Tentacle with TLS", files));
     report.row(
         format!("Tentacle server, the same with TLS, a handshake each, {SENDERS} at once"),

@@ -12,6 +12,9 @@ use elpis_store::testdb::TestDb;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+/// Reports before the clock starts: two of each agent make its modules, settle their states and wake caches.
+const WARM_UP: u32 = 2 * AGENTS;
+
 /// A file of 20 values a connection, all of them changing.
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     let values = stored(program, Duration::from_secs(seconds)).await?;
@@ -33,8 +36,8 @@ pub(crate) async fn stored(program: &Path, time: Duration) -> Result<f64> {
     Ok(rate)
 }
 
-/// Values a second from the first connection until the last one can be read, after a round that makes agents and wakes
-/// caches. `values`: of a connection. `stored` counts one of each agent's [`MODULES`] values.
+/// Values a second from the first connection until the last one can be read. `values`: of a connection.
+/// `stored` counts one of each agent's [`MODULES`] values.
 pub(crate) async fn measure(
     load: &Load,
     values: u32,
@@ -48,13 +51,13 @@ pub(crate) async fn measure(
         let servers = servers.iter().map(|(name, process)| (*name, process.cpu_s()));
         servers.chain(others.map(|(name, id)| (name, cpu_s(id)))).collect()
     };
-    let round = AGENTS * MODULES / values;
-    load.each(0..round).await?;
-    reached(&stored, AGENTS.into()).await?;
+    let first = WARM_UP * MODULES / values;
+    load.each(0..first).await?;
+    reached(&stored, WARM_UP.into()).await?;
     let (before_s, begin) = (used_s(), Instant::now());
-    let sent = load.run(time, round).await?;
+    let sent = load.run(time, first).await?;
     let all = sent.reports * values;
-    let end = reached(&stored, (AGENTS + all / MODULES).into()).await?;
+    let end = reached(&stored, (WARM_UP + all / MODULES).into()).await?;
     let per_s = f64::from(all) / (end - begin).as_secs_f64();
     let share = |((name, now_s), (_, before_s)): ((&str, f64), (&str, f64))| {
         format!("{name} {:.1}", (now_s - before_s) * 1e6 / f64::from(all))

@@ -1,0 +1,83 @@
+//! Pages of a console with 100,000 modules, asked for without a pause while the checks run.
+
+use crate::load::connector;
+use crate::memory;
+use crate::process::Process;
+use crate::report::{Report, percentile};
+use crate::tentacle::{free_address, open};
+use anyhow::{Context, Result, ensure};
+use http_body_util::BodyExt;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::header::{CONTENT_TYPE, COOKIE, HOST, SET_COOKIE};
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use std::ffi::OsStr;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+/// At the same time: more than there are processors.
+const READERS: usize = 4;
+const PAGES: [&str; 5] = ["/", "/agents", "/agents/7", "/modules/20", "/events"];
+
+pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
+    let world = memory::world().await?;
+    let (folder, address) = (tempfile::tempdir()?, free_address());
+    let (password, listen) = (folder.path().join("password"), address.to_string());
+    let mut arguments: Vec<&OsStr> = ["console", "--listen", &listen, "--socket"].map(OsStr::new).into();
+    arguments.extend([world.node.socket.as_os_str(), "--data".as_ref(), folder.path().as_os_str()]);
+    arguments.extend(["--admin-password".as_ref(), password.as_os_str()]);
+    let _console = Process::start(program, &arguments)?;
+    let _servers = memory::run_each(&world, program).await?;
+    open(address).await?;
+    let cookie = sign_in(address, std::fs::read_to_string(password)?.trim()).await?;
+    for page in PAGES {
+        let begin = Instant::now();
+        let end = begin + Duration::from_secs(seconds) / 2;
+        let readers: JoinSet<_> = (0..READERS).map(|_| read(address, cookie.clone(), page, end)).collect();
+        let took_ms = readers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.concat();
+        let per_s = took_ms.len() as f64 / begin.elapsed().as_secs_f64();
+        report.rates.push((page, per_s));
+        let result = format!("{per_s:.0} a second, p95 {:.0} ms", percentile(&took_ms, 95.0));
+        report.row(format!("page {page}, {READERS} readers without a pause"), "reported", result, true);
+    }
+    Ok(())
+}
+
+async fn connect(address: SocketAddr) -> Result<SendRequest<String>> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let stream = connector()?.connect("localhost".try_into()?, stream).await?;
+    let (sender, connection) = handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
+/// The session's cookie.
+async fn sign_in(address: SocketAddr, password: &str) -> Result<String> {
+    let request = Request::post("/sign-in")
+        .header(HOST, address.to_string())
+        .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+        .body(format!("name=admin&password={password}"))?;
+    let answer = connect(address).await?.send_request(request).await?;
+    let cookie =
+        answer.headers().get(SET_COOKIE).with_context(|| format!("signing in: {}", answer.status()))?;
+    Ok(cookie.to_str()?.split(';').next().unwrap_or_default().to_owned())
+}
+
+/// Milliseconds that each answer took.
+async fn read(address: SocketAddr, cookie: String, page: &str, end: Instant) -> Result<Vec<f64>> {
+    let (mut sender, mut took_ms) = (connect(address).await?, Vec::new());
+    while Instant::now() < end {
+        let begin = Instant::now();
+        let request = Request::get(page).header(HOST, address.to_string()).header(COOKIE, &cookie);
+        sender.ready().await?;
+        let answer = sender.send_request(request.body(String::new())?).await?;
+        ensure!(answer.status() == StatusCode::OK, "{page}: {}", answer.status());
+        answer.into_body().collect().await?;
+        took_ms.push(begin.elapsed().as_secs_f64() * 1000.0);
+    }
+    Ok(took_ms)
+}
