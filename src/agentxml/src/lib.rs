@@ -6,8 +6,10 @@
 #![warn(missing_docs)]
 
 mod decode;
+mod form;
 mod mend;
 mod name;
+mod packed;
 mod plain;
 mod report;
 mod time;
@@ -16,6 +18,7 @@ mod tree;
 pub use decode::decode;
 pub use mend::read;
 pub use name::agent_name_in;
+pub use packed::{PackedModule, PackedReport};
 pub use report::{AgentReport, ReportItem, ReportModule, parse};
 pub use time::Clock;
 

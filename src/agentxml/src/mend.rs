@@ -2,17 +2,17 @@
 //! other values of a file.
 
 use crate::decode::{encoding, text_of};
-use crate::report::parse;
+use crate::form::parse;
 use crate::tree::allowed;
-use crate::{AgentReport, Limits, XmlError};
+use crate::{Limits, PackedReport, XmlError};
 use encoding_rs::{UTF_8, WINDOWS_1252};
 
 /// Reads a file. Bytes that its encoding does not have, and characters that XML does not, are mended, and the report says
 /// so; nothing else is.
 ///
 /// # Errors
-/// As [`decode`](crate::decode()) and [`parse`].
-pub fn read(bytes: &[u8], limits: &Limits) -> Result<AgentReport, XmlError> {
+/// As [`decode`](crate::decode()) and [`parse`](crate::parse()).
+pub fn read(bytes: &[u8], limits: &Limits) -> Result<PackedReport, XmlError> {
     let strict = text_of(bytes, limits).and_then(|text| parse(&text, limits));
     let Err(error @ (XmlError::BadBytes(_) | XmlError::BadCharacter { .. })) = strict else { return strict };
     // What is wrong with it besides is not worth a second message.
@@ -77,7 +77,7 @@ mod tests {
             (b"\x1b[31mred\x1b[0m\0", "[31mred[0m", true),
             (b"a&#27;b&#x0;c&#65;", "abcA", true),
         ] {
-            let report = file(value).unwrap();
+            let report = crate::AgentReport::from(&file(value).unwrap());
             assert_eq!((report.modules[0].items[0].value.as_str(), report.mended.is_some()), (text, odd));
         }
         assert!(matches!(file(b"a & b\x01"), Err(XmlError::BadCharacter { .. })));

@@ -1,14 +1,11 @@
 //! The form in which nearly all reports come, read in one pass: modules of plain tags, each with a text or one CDATA
 //! section. Whatever else a file holds is for the tree, which also says what is wrong.
 
-use crate::Limits;
-use crate::report::{AgentReport, ReportModule, tag_name};
+use crate::{Limits, PackedReport};
 use memchr::memchr2_iter;
 
 /// Nesting of a tag in a module.
 const DEPTH: usize = 3;
-/// Room made at a module's first tag.
-const TAGS: usize = 4;
 /// Which bytes names are made of.
 static OF_NAMES: [bool; 256] = {
     let (mut table, mut byte) = ([false; 256], 0_u8);
@@ -20,7 +17,7 @@ static OF_NAMES: [bool; 256] = {
 };
 
 /// Reads a report of the plain form; `None` = it has another one, or is past a limit. Every character is allowed in XML.
-pub(crate) fn parse(text: &str, limits: &Limits) -> Option<AgentReport> {
+pub(crate) fn parse(text: &str, limits: &Limits) -> Option<PackedReport> {
     if limits.depth < DEPTH {
         return None;
     }
@@ -31,18 +28,18 @@ pub(crate) fn parse(text: &str, limits: &Limits) -> Option<AgentReport> {
         rest.blanks();
     }
     rest.take("<agent_data")?;
-    let mut report = AgentReport { attributes: rest.attributes()?, ..AgentReport::default() };
+    let mut report = PackedReport::for_file(text.len());
+    rest.attributes(&mut report)?;
     loop {
         rest.blanks();
         if rest.take("<module>").is_none() {
             break;
         }
         rest.elements += 1;
-        let module = rest.module()?;
-        if report.modules.len() >= limits.modules {
+        if report.modules().len() >= limits.modules {
             return None;
         }
-        report.modules.extend(module);
+        rest.module(&mut report)?;
     }
     rest.take("</agent_data>")?;
     rest.blanks();
@@ -73,15 +70,14 @@ impl<'t> Rest<'t, '_> {
     }
 
     /// Those of the root element, to its end.
-    fn attributes(&mut self) -> Option<Vec<(String, String)>> {
-        let mut attributes: Vec<(String, String)> = Vec::with_capacity(16);
+    fn attributes(&mut self, report: &mut PackedReport) -> Option<()> {
         loop {
             let before = self.text.len();
             self.blanks();
             if self.take(">").is_some() {
-                return Some(attributes);
+                return Some(());
             }
-            if before == self.text.len() || attributes.len() >= self.limits.attributes {
+            if before == self.text.len() || report.attributes().len() >= self.limits.attributes {
                 return None;
             }
             let name = self.name()?;
@@ -90,18 +86,17 @@ impl<'t> Rest<'t, '_> {
             let (value, rest) = self.text[1..].split_once(quote)?;
             // Line breaks are blanks there, and references are characters.
             let is_odd = value.bytes().any(|byte| byte < b' ' || matches!(byte, b'&' | b'<'));
-            if is_odd || attributes.iter().any(|(other, _)| other == name) {
+            if is_odd || report.attributes().any(|(other, _)| other == name) {
                 return None;
             }
-            attributes.push((name.to_owned(), value.to_owned()));
+            report.add_attribute(name, value);
             self.text = rest;
         }
     }
 
-    /// To its end; the inner `None` = a module without a name.
-    fn module(&mut self) -> Option<Option<ReportModule>> {
+    /// To its end.
+    fn module(&mut self, report: &mut PackedReport) -> Option<()> {
         let (mut name, mut module_type, mut value) = (None, None, None);
-        let mut module = ReportModule::default();
         loop {
             self.blanks();
             if self.take("</module>").is_some() {
@@ -120,15 +115,11 @@ impl<'t> Rest<'t, '_> {
                 "type" => _ = module_type.get_or_insert(text),
                 "data" => _ = value.get_or_insert(text),
                 "datalist" => return None,
-                _ => {
-                    if module.tags.is_empty() {
-                        module.tags.reserve(TAGS);
-                    }
-                    module.tags.push((tag_name(tag), text.to_owned()));
-                }
+                _ => report.add_tag(tag, text),
             }
         }
-        Some(name.and_then(|name| module.of(name, module_type.unwrap_or_default(), value)))
+        report.end_module(name.unwrap_or_default(), module_type.unwrap_or_default(), value);
+        Some(())
     }
 
     /// The text of a tag, up to its end or to the first thing that is not plain.
@@ -160,10 +151,17 @@ fn is_blank(byte: u8) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::report::by_tree;
     use crate::tree::characters;
+    use crate::{AgentReport, Limits, XmlError};
     use proptest::prelude::*;
+
+    fn parse(text: &str, limits: &Limits) -> Option<AgentReport> {
+        super::parse(text, limits).as_ref().map(AgentReport::from)
+    }
+
+    fn by_tree(text: &str, limits: &Limits) -> Result<AgentReport, XmlError> {
+        Ok(AgentReport::from(&crate::form::by_tree(text, limits)?))
+    }
 
     const USUAL: &str = "<?xml version='1.0' encoding='UTF-8'?>\n<agent_data agent_name=\"web-1\" interval='300' \
         os_version='Debian GNU/Linux 12'>\r\n<module>\r\n<name><![CDATA[CPU <all>]]></name>\n\

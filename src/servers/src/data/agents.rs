@@ -4,7 +4,7 @@ use super::facts::{Facts, module_of, readings, renewed};
 use super::lane::Lane;
 use super::reports::{DAY_S, trouble};
 use crate::roster::{Held, HeldAgent};
-use elpis_agentxml::{AgentReport, ReportModule};
+use elpis_agentxml::{PackedModule, PackedReport};
 use elpis_monitor::{
     AgentId, AgentMode, FileTime, Module, ModuleId, ModuleType, Reading, Remark, Standing, plain_name,
 };
@@ -66,20 +66,20 @@ impl<'a> Names<'a> {
 }
 
 /// The module that stands above this one, as the file says; 0 = none. `None` = it does not say, or nobody has that name.
-fn parent_in(names: &Names<'_>, module: &ReportModule) -> Option<ModuleId> {
+fn parent_in(names: &Names<'_>, module: PackedModule<'_>) -> Option<ModuleId> {
     if module.tag("module_parent_unlink").is_some_and(|text| text.trim() == "1") {
         return Some(ModuleId(0));
     }
     let parent = names.find(module.tag("module_parent").filter(|name| !name.trim().is_empty())?)?;
-    Some(parent.module.id).filter(|_| plain_name(&parent.module.name) != plain_name(&module.name))
+    Some(parent.module.id).filter(|_| plain_name(&parent.module.name) != plain_name(module.name()))
 }
 
 /// Settings as a file has them, in one number: most files say what the last one said.
-fn settings_hash(module: &ReportModule, interval_s: u32) -> u64 {
+fn settings_hash(module: PackedModule<'_>, interval_s: u32) -> u64 {
     // It stays in this process; a strong hash would cost a tenth of a report.
     let mut hasher = foldhash::fast::FixedState::default().build_hasher();
-    (interval_s, &module.module_type).hash(&mut hasher);
-    for (name, text) in module.tags.iter().filter(|(name, _)| !matches!(&**name, "timestamp" | "status")) {
+    (interval_s, module.module_type()).hash(&mut hasher);
+    for (name, text) in module.tags().filter(|(name, _)| !matches!(*name, "timestamp" | "status")) {
         (name, text).hash(&mut hasher);
     }
     // 0 = not looked at yet.
@@ -103,7 +103,7 @@ impl Lane {
     pub(super) fn resolve(
         &mut self,
         facts: &Facts,
-        report: &AgentReport,
+        report: &PackedReport,
         zone: &TimeZone,
         received: i64,
     ) -> Option<Resolved> {
@@ -137,12 +137,12 @@ impl Lane {
         let held = self.roster.get_mut(id)?;
         let interval_s = held.agent.interval_s;
         let standing = held.past.take(FileTime { said: facts.time, received }, interval_s);
-        let mut values = Vec::with_capacity(report.modules.len());
-        let mut seen = foldhash::HashSet::with_capacity(report.modules.len());
+        let mut values = Vec::with_capacity(report.modules().len());
+        let mut seen = foldhash::HashSet::with_capacity(report.modules().len());
         let (mut changes, mut parents) = (Vec::new(), Vec::new());
         let names = Names::of(held);
-        for module in &report.modules {
-            let Some(stands) = names.find(&module.name).filter(|held| !held.module.disabled) else {
+        for module in report.modules() {
+            let Some(stands) = names.find(module.name()).filter(|held| !held.module.disabled) else {
                 continue;
             };
             let name = &stands.module.name;
@@ -193,7 +193,7 @@ impl Lane {
         &mut self,
         id: AgentId,
         facts: &Facts,
-        report: &AgentReport,
+        report: &PackedReport,
         standing: Standing,
         mut remarks: Vec<Remark>,
         (changes, parents): (Vec<Change>, Vec<(ModuleId, ModuleId)>),
@@ -239,7 +239,7 @@ impl Lane {
         let of_values = |old: &Remark| matches!(old.about.as_str(), "time" | "twice" | "file" | "type");
         let in_file = |old: &Remark| {
             let name = plain_name(&old.module);
-            report.modules.iter().any(|module| plain_name(&module.name) == name)
+            report.modules().any(|module| plain_name(module.name()) == name)
         };
         let again = |old: &Remark| {
             old.module.is_empty() || looked_at.contains(&old.module) || (of_values(old) && in_file(old))
@@ -309,19 +309,18 @@ fn names_parent(held: &HeldAgent, facts: &Facts) -> bool {
 }
 
 /// Modules of a report that the agent does not have, and what cannot be made of it.
-pub(super) fn missing(held: &HeldAgent, facts: &Facts, report: &AgentReport) -> (Vec<Module>, Vec<Remark>) {
+pub(super) fn missing(held: &HeldAgent, facts: &Facts, report: &PackedReport) -> (Vec<Module>, Vec<Remark>) {
     let names = Names::of(held);
     let is_new = |name: &str| names.find(name).is_none();
-    if !report.modules.iter().any(|module| is_new(&module.name)) {
+    if !report.modules().any(|module| is_new(module.name())) {
         return (Vec::new(), Vec::new());
     }
     let keeps = held.own.keeps(ModuleId(0), "interval");
     let interval_s = facts.interval_s.filter(|_| !keeps).unwrap_or(held.agent.interval_s);
     let (missing, mut remarks) = described(report, interval_s, |name| is_new(name) && !held.has_check(name));
     let text = "a network check has this name: what the file says of it is not taken";
-    let of_checks =
-        report.modules.iter().filter(|module| is_new(&module.name) && held.has_check(&module.name));
-    remarks.extend(of_checks.map(|module| remark(&module.name, "file", text.to_owned())));
+    let of_checks = report.modules().filter(|module| is_new(module.name()) && held.has_check(module.name()));
+    remarks.extend(of_checks.map(|module| remark(module.name(), "file", text.to_owned())));
     (missing, remarks)
 }
 
@@ -358,7 +357,7 @@ fn learn_header(
 }
 
 /// What of a module's settings is not used. Patterns are those that the module has, whatever the file says by now.
-fn settings_remarks(name: &str, file: &ReportModule, stands: &Module, interval_s: u32) -> Vec<Remark> {
+fn settings_remarks(name: &str, file: PackedModule<'_>, stands: &Module, interval_s: u32) -> Vec<Remark> {
     let of_file = module_of(file, interval_s).map_or_else(|_| Vec::new(), |(_, remarks)| remarks);
     let of_file = of_file.into_iter().map(|text| {
         let about = text.split(' ').next().unwrap_or_default().to_owned();
@@ -373,17 +372,17 @@ fn settings_remarks(name: &str, file: &ReportModule, stands: &Module, interval_s
 
 /// Modules of a file that are wanted, by name, each once, and what cannot be one.
 pub(super) fn described(
-    report: &AgentReport,
+    report: &PackedReport,
     interval_s: u32,
     wanted: impl Fn(&str) -> bool,
 ) -> (Vec<Module>, Vec<Remark>) {
     let (mut names, mut found, mut remarks) = (HashSet::new(), Vec::new(), Vec::new());
-    for module in report.modules.iter().filter(|module| wanted(&module.name)) {
+    for module in report.modules().filter(|module| wanted(module.name())) {
         match module_of(module, interval_s) {
-            Ok((described, _)) if names.insert(plain_name(&module.name)) => found.push(described),
+            Ok((described, _)) if names.insert(plain_name(module.name())) => found.push(described),
             Ok(_) => {}
             Err(why) => {
-                let name: String = module.name.chars().take(100).collect();
+                let name: String = module.name().chars().take(100).collect();
                 remarks.push(remark(&name, "type", why));
             }
         }

@@ -1,6 +1,6 @@
 //! What a data file says about its agent and modules, in our types. Pure.
 
-use elpis_agentxml::{AgentReport, Clock, ReportModule, XmlError};
+use elpis_agentxml::{Clock, PackedModule, PackedReport, XmlError};
 use elpis_monitor::{
     Agent, AgentInfo, AgentMode, AgentOwn, End, Module, ModuleType, Reading, Remark, limit, parse_number,
     status_from_word, was_read_before,
@@ -88,13 +88,13 @@ fn whole(text: &str) -> Option<i64> {
 }
 
 /// Seconds between two files, as the file says.
-pub(super) fn interval_in(report: &AgentReport) -> Option<u32> {
+pub(super) fn interval_in(report: &PackedReport) -> Option<u32> {
     let seconds = parse_number(report.attribute("interval")?.trim_end_matches([' ', 's']))?;
     Some(seconds as u32).filter(|seconds| *seconds > 0)
 }
 
 /// Reads the header. `received` = receive time in Unix seconds: the time of a file that names none.
-pub fn facts(report: &AgentReport, received: i64, zone: &TimeZone) -> Result<Facts, XmlError> {
+pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Result<Facts, XmlError> {
     let text = |name: &str| report.attribute(name).unwrap_or_default().trim().to_owned();
     // Whoever sees a blank at the end of a name takes it for the same name.
     let name = Some(report.agent_name()?.trim_end()).filter(|name| !name.is_empty());
@@ -195,14 +195,17 @@ const LIMITS: [(&str, End); 4] = [
 ///
 /// # Errors
 /// In words, when there can be no such module.
-pub fn module_of(report: &ReportModule, agent_interval_s: u32) -> Result<(Module, Vec<String>), String> {
-    let module_type = match report.module_type.trim() {
+pub(super) fn module_of(
+    report: PackedModule<'_>,
+    agent_interval_s: u32,
+) -> Result<(Module, Vec<String>), String> {
+    let module_type = match report.module_type().trim() {
         "" => ModuleType::GENERIC_DATA,
         name => {
             ModuleType::from_name(name).ok_or_else(|| format!("not created: there is no type {name:?}"))?
         }
     };
-    let name = report.name.trim();
+    let name = report.name().trim();
     let length = name.chars().count();
     if length > LONGEST {
         return Err(format!("not created: its name has {length} characters, {LONGEST} are possible"));
@@ -259,14 +262,14 @@ pub fn module_of(report: &ReportModule, agent_interval_s: u32) -> Result<(Module
 }
 
 /// What the file says of a module and nothing else takes: its group, its tags, whatever a plugin adds.
-fn extended_info(report: &ReportModule) -> String {
-    let rest = report.tags.iter().filter(|(name, text)| !text.trim().is_empty() && !TAKEN.contains(&&**name));
+fn extended_info(report: PackedModule<'_>) -> String {
+    let rest = report.tags().filter(|(name, text)| !text.trim().is_empty() && !TAKEN.contains(name));
     let lines: Vec<String> = rest.map(|(name, text)| format!("{name}: {}", text.trim())).collect();
     lines.join("\n")
 }
 
 /// `module_interval` is a multiple of the agent's interval; 0 = the agent's.
-fn interval_of(report: &ReportModule, agent_interval_s: u32) -> u32 {
+fn interval_of(report: PackedModule<'_>, agent_interval_s: u32) -> u32 {
     let factor =
         report.tag("module_interval").and_then(whole).and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
     if factor <= 1 { 0 } else { agent_interval_s.saturating_mul(factor) }
@@ -275,7 +278,7 @@ fn interval_of(report: &ReportModule, agent_interval_s: u32) -> u32 {
 /// What a file changes of a module that stands: description and interval, unless an operator set them, what nothing else
 /// takes, and limits that version 0.1.0 could not read.
 pub(super) fn renewed(
-    report: &ReportModule,
+    report: PackedModule<'_>,
     stands: &Module,
     own: &AgentOwn,
     agent_interval_s: u32,
@@ -315,26 +318,26 @@ pub(super) fn renewed(
 
 /// A value of a file.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Value {
+pub(super) struct Value {
     /// As the rules take it.
-    pub reading: Reading,
+    pub(super) reading: Reading,
     /// It has the file's time, not one of its own.
-    pub of_file: bool,
+    pub(super) of_file: bool,
 }
 
 /// Values of a module in the order written, and what of them could not be used. A value whose own time is not understood
 /// is left out of a list; a single one has the time of the file.
-pub fn readings(
-    module: &ReportModule,
+pub(super) fn readings(
+    module: PackedModule<'_>,
     facts: &Facts,
     zone: &TimeZone,
     received: i64,
 ) -> (Vec<Value>, Vec<String>) {
     let given_status = module.tag("status").and_then(status_from_word);
     let clock = Clock { zone, offset_h: facts.offset_h, received };
-    let (mut values, mut remarks) = (Vec::with_capacity(module.items.len()), Vec::new());
-    for item in &module.items {
-        let own = item.timestamp.as_ref().map(|own| clock.read(own));
+    let (mut values, mut remarks) = (Vec::with_capacity(module.items().len()), Vec::new());
+    for (value, timestamp) in module.items() {
+        let own = timestamp.map(|own| clock.read(own));
         let time = match own {
             Some(Ok(time)) => Some(time),
             Some(Err(why)) if module.tag("timestamp").is_some() => {
@@ -347,7 +350,7 @@ pub fn readings(
             }
             None => None,
         };
-        let reading = Reading { time: time.unwrap_or(facts.time), raw: item.value.clone(), given_status };
+        let reading = Reading { time: time.unwrap_or(facts.time), raw: value.to_owned(), given_status };
         values.push(Value { reading, of_file: time.is_none() });
     }
     (values, remarks)
@@ -357,8 +360,8 @@ pub fn readings(
 mod tests {
     use super::*;
 
-    fn report(xml: &str) -> AgentReport {
-        elpis_agentxml::parse(xml, &elpis_agentxml::Limits::default()).unwrap()
+    fn report(xml: &str) -> PackedReport {
+        elpis_agentxml::read(xml.as_bytes(), &elpis_agentxml::Limits::default()).unwrap()
     }
 
     #[test]
@@ -396,21 +399,22 @@ mod tests {
             <module><name>y</name><min_critical>a lot</min_critical><timestamp>noon</timestamp><data>5</data></module>\
             </agent_data>";
         let report = report(xml);
+        let modules: Vec<_> = report.modules().collect();
         let facts = facts(&report, 77, &TimeZone::UTC).unwrap();
-        let (module, remarks) = module_of(&report.modules[0], 60).unwrap();
+        let (module, remarks) = module_of(modules[0], 60).unwrap();
         assert_eq!((module.warning.min, module.warning.max, module.interval_s), (80.0, 90.5, 120));
         assert_eq!((module.flip_flop.limit, module.extended_info.as_str()), (1, "rack: B7"));
         assert_eq!(remarks, Vec::<String>::new());
-        let (values, remarks) = readings(&report.modules[0], &facts, &TimeZone::UTC, 77);
+        let (values, remarks) = readings(modules[0], &facts, &TimeZone::UTC, 77);
         let times: Vec<(i64, &str, bool)> =
             values.iter().map(|v| (v.reading.time, v.reading.raw.as_str(), v.of_file)).collect();
         assert_eq!(times, [(1_699_999_999, "1", false), (1_700_000_000, "2", true)]);
         assert_eq!(values[0].reading.given_status, Some(elpis_monitor::Status::Warning));
         assert!(remarks.len() == 1 && remarks[0].contains("never"), "{remarks:?}");
-        assert!(module_of(&report.modules[1], 60).unwrap_err().contains("odd"));
-        let (_, remarks) = module_of(&report.modules[2], 60).unwrap();
+        assert!(module_of(modules[1], 60).unwrap_err().contains("odd"));
+        let (_, remarks) = module_of(modules[2], 60).unwrap();
         assert!(remarks[0].contains("min_critical") && remarks[0].contains("a lot"), "{remarks:?}");
-        let (values, remarks) = readings(&report.modules[2], &facts, &TimeZone::UTC, 77);
+        let (values, remarks) = readings(modules[2], &facts, &TimeZone::UTC, 77);
         assert_eq!((values[0].reading.time, values[0].of_file, remarks.len()), (1_700_000_000, true, 1));
     }
 
@@ -420,28 +424,28 @@ mod tests {
             let xml = format!(
                 "<agent_data agent_name='a'><module><name>m</name>{tags}<data>1</data></module></agent_data>"
             );
-            report(&xml).modules.remove(0)
+            Box::leak(Box::new(report(&xml))).modules().next().unwrap()
         };
         let first = module("<description>one</description><min_critical>80</min_critical>");
-        let (stands, _) = module_of(&first, 60).unwrap();
+        let (stands, _) = module_of(first, 60).unwrap();
         let none = AgentOwn::default();
-        assert_eq!(renewed(&first, &stands, &none, 60), None);
-        assert_eq!(renewed(&module("<min_critical>10</min_critical>"), &stands, &none, 60), None);
+        assert_eq!(renewed(first, &stands, &none, 60), None);
+        assert_eq!(renewed(module("<min_critical>10</min_critical>"), &stands, &none, 60), None);
         let next = module("<description>two</description><module_interval>3</module_interval>");
-        let (_, seen) = renewed(&next, &stands, &none, 60).unwrap();
+        let (_, seen) = renewed(next, &stands, &none, 60).unwrap();
         assert_eq!((seen.description.as_deref(), seen.interval_s), (Some("two"), Some(180)));
         // What an operator set stays.
         let mut own = AgentOwn::default();
         own.keep(stands.id, "description");
         own.keep(stands.id, "interval");
-        assert_eq!(renewed(&next, &stands, &own, 60), None);
+        assert_eq!(renewed(next, &stands, &own, 60), None);
         // Version 0.1.0 stored 0 for these.
-        let (bare, _) = module_of(&module(""), 60).unwrap();
+        let (bare, _) = module_of(module(""), 60).unwrap();
         let typed = module("<min_critical>90%</min_critical>");
-        let (read, seen) = renewed(&typed, &bare, &none, 60).unwrap();
+        let (read, seen) = renewed(typed, &bare, &none, 60).unwrap();
         assert_eq!((read.critical.min, seen.limits), (90.0, [None, None, Some(90.0), None]));
         // An operator has turned the limit off.
         own.keep(bare.id, "critical");
-        assert_eq!(renewed(&typed, &bare, &own, 60), None);
+        assert_eq!(renewed(typed, &bare, &own, 60), None);
     }
 }

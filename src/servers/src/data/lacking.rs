@@ -4,7 +4,7 @@ use super::agents::{described, missing};
 use super::facts::Facts;
 use super::lane::{Lane, Stop};
 use super::parsed::{Bad, Parsed};
-use elpis_agentxml::AgentReport;
+use elpis_agentxml::PackedReport;
 use elpis_monitor::{AgentId, Module};
 use elpis_store::{CommitError, Made, StoreError};
 use std::collections::{HashSet, VecDeque};
@@ -104,7 +104,7 @@ impl Lacking {
 
 impl Lane {
     /// What has to be made before this report.
-    pub(super) fn lack(&self, facts: &Facts, report: &AgentReport, key: [u8; 32]) -> Option<Lack> {
+    pub(super) fn lack(&self, facts: &Facts, report: &PackedReport, key: [u8; 32]) -> Option<Lack> {
         let stands = self.names.get(&facts.name).copied();
         let modules = match stands {
             None => described(report, facts.agent.interval_s, |_| true).0,

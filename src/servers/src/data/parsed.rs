@@ -2,7 +2,7 @@
 
 use super::sources::Receipt;
 use aws_lc_rs::digest;
-use elpis_agentxml::{AgentReport, ReportItem, ReportModule};
+use elpis_agentxml::{AgentReport, PackedReport, ReportItem, ReportModule};
 use elpis_monitor::Shard;
 use elpis_readings::Report;
 use elpis_tentacle::spool::{Entry, Header};
@@ -16,7 +16,7 @@ pub(super) struct Parsed {
     /// When it came, Unix milliseconds.
     pub(super) received_ms: i64,
     pub(super) key: Key,
-    pub(super) content: Result<AgentReport, Bad>,
+    pub(super) content: Result<PackedReport, Bad>,
     /// Of its content.
     pub(super) bytes: usize,
 }
@@ -60,7 +60,7 @@ impl Parsed {
     pub(super) fn of_file(
         entry: Entry,
         header: &Header,
-        content: Result<AgentReport, Bad>,
+        content: Result<PackedReport, Bad>,
         bytes: usize,
     ) -> Parsed {
         let mut key = [0; 32];
@@ -118,7 +118,7 @@ impl Parsed {
             received_ms: now_ms,
             whence: Whence::Source(receipt),
             key: Key { own, content: None },
-            content: Ok(content),
+            content: Ok(PackedReport::from(&content)),
             bytes,
         }
     }
@@ -145,8 +145,7 @@ impl Parsed {
 
     /// How many values it has.
     pub(super) fn values(&self) -> usize {
-        let report = self.content.as_ref();
-        report.map_or(0, |report| report.modules.iter().map(|module| module.items.len()).sum())
+        self.content.as_ref().map_or(0, PackedReport::values)
     }
 }
 
