@@ -3,6 +3,8 @@ DIR ?= .elpis-dev
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 # As machines run it. All targets build the same one: another set of features would replace it each time.
 PROGRAM := cargo build --release -p elpis --bin elpis --features systemd
+# Bench and proofs. With the program among the packages, they share its compiled dependencies.
+TOOL := cargo build --release -p elpis -p elpis-servers -p elpis-system-tests --features elpis/systemd --example
 # Plain words for each target: `make help`.
 help:
 	@echo "make setup  install what building and testing need (apt, cargo), make the shared target folder"
@@ -66,14 +68,16 @@ test-iso: iso-test
 	@scripts/timed test-iso cargo test --workspace --test system -- --include-ignored --nocapture boot::
 bench: setup
 	$(PROGRAM)
-	cargo build --release -p elpis-servers --example bench
+	$(TOOL) bench
 	@against=$(if $(AGAINST),$$(scripts/built-at $(AGAINST))) && \
 	  TZ=UTC target/release/examples/bench $${against:+--against "$$against"} $(ARGS)
 proof: setup
-	cargo build --release -p elpis -p elpis-system-tests --features elpis/systemd --bins --example proof
+	$(PROGRAM)
+	$(TOOL) proof
 	@TZ=UTC target/release/examples/proof $(ARGS)
 faults-db: setup
-	cargo build --release -p elpis -p elpis-system-tests --features elpis/systemd --bins --example faults_db
+	$(PROGRAM)
+	$(TOOL) faults_db
 	@TZ=UTC target/release/examples/faults_db $(ARGS)
 fuzz: setup
 	@scripts/fuzz
