@@ -69,8 +69,8 @@ async fn create(
             Some(agent) => New::Modules(agent, modules),
             None => {
                 let group = group_of(&groups, &facts);
-                let agent =
-                    Agent { group, last_contact: now, last_remote_contact: facts.time, ..facts.agent };
+                // The agent's clock is stored with its first file: whoever judges that must not compare it with itself.
+                let agent = Agent { group, last_contact: now, ..facts.agent };
                 New::Agent(Box::new(agent), modules)
             }
         });

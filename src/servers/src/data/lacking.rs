@@ -132,14 +132,7 @@ impl Lane {
             match made {
                 // Its shard was given away meanwhile.
                 Ok(Made::Agent(made)) if !self.shards.is_held(made.agent.shard().number()) => {}
-                Ok(Made::Agent(made)) => {
-                    let id = made.agent.id;
-                    self.take_agent(*made);
-                    if let Some(held) = self.roster.get_mut(id) {
-                        // Its first file comes now: no clock to compare with.
-                        held.past = elpis_monitor::Past::default();
-                    }
-                }
+                Ok(Made::Agent(made)) => self.take_agent(*made),
                 Ok(Made::Modules(agent, made)) => {
                     // A check's state is the database's to tell: its change has not been read yet.
                     if self.roster.add_modules(agent, made) {

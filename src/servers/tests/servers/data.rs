@@ -384,3 +384,26 @@ async fn an_agent_that_was_deleted_in_this_moment_is_made_anew_by_its_next_file(
     stop.cancel();
     server.await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_file_keeps_its_time_when_another_server_made_its_agent() {
+    let mut setting = Setting::new().await;
+    let written = setting.now_ms / 1000 - 3_600;
+    let received = setting.accept("late.1.data", file("late", written, 1).as_bytes()).receive_ms / 1000;
+    let samples = setting.db.locked("tagent_data").await.unwrap();
+    let (server, stop) = setting.start();
+    until("the agent", async || number(&setting.db, "SELECT COUNT(*) FROM tagent").await == 1).await;
+    stop.cancel();
+    server.await.unwrap();
+    drop(samples);
+    assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM treport_done").await, 0);
+    // As if it was made in the second in which the file came.
+    setting.db.execute(&format!("UPDATE tagent SET last_contact={received}")).await.unwrap();
+
+    let (server, stop) = setting.start();
+    setting.drained().await;
+    let times = "SELECT utimestamp FROM tagent_data UNION SELECT last_remote_contact FROM tagent";
+    assert_eq!(setting.db.rows(times).await.unwrap(), [written.to_string()]);
+    stop.cancel();
+    server.await.unwrap();
+}
