@@ -72,7 +72,9 @@ impl Past {
                 false => Standing::Current { shift_s: 0 },
             };
         }
-        if shift_s < 0 || self.last.is_some_and(|last| file.moved_as(last, patient_s)) {
+        // Within one second no clock moves: a file is then what the last one was.
+        let shows_clock = |last: &FileTime| file.received != last.received || self.current == self.last;
+        if shift_s < 0 || self.last.filter(shows_clock).is_some_and(|last| file.moved_as(last, patient_s)) {
             return Standing::Current { shift_s };
         }
         Standing::Late
@@ -116,6 +118,14 @@ mod tests {
     fn a_buffer_of_two_files_an_interval_is_late_too() {
         let standings = standings(&[(0, 1), (7220, 7201), (20, 7201), (300, 7201), (320, 7201), (360, 7202)]);
         assert_eq!(standings, [Some(0), Some(0), None, None, None, None]);
+    }
+
+    #[test]
+    fn files_of_one_time_that_come_together_are_alike() {
+        let buffered = [(0, 1), (300, 7201), (300, 7201), (600, 7201), (600, 7201)];
+        assert_eq!(standings(&buffered), [Some(0), None, None, None, None]);
+        let wrong_clock = [(0, 7200), (0, 7200), (300, 7500), (300, 7500)];
+        assert_eq!(standings(&wrong_clock), [None, None, Some(7200), Some(7200)]);
     }
 
     #[test]
