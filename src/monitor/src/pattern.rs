@@ -2,19 +2,19 @@
 
 use fancy_regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// Bytes that a compiled expression may take.
 const SIZE: usize = 1 << 20;
 /// Steps that one search may take: an expression with look-around is not linear in the text.
 const STEPS: usize = 200_000;
 
-/// The expression as written; empty = off. Most are, and take no room.
+/// The expression as written; empty = off. Most are, and take no room. Copies share what is compiled.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
-pub struct Pattern(Option<Box<Expression>>);
+pub struct Pattern(Option<Arc<Expression>>);
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Expression {
     text: String,
     any_case: bool,
@@ -31,7 +31,7 @@ impl Pattern {
         if text.is_empty() {
             return Pattern(None);
         }
-        Pattern(Some(Box::new(Expression { text, any_case, compiled: OnceLock::new() })))
+        Pattern(Some(Arc::new(Expression { text, any_case, compiled: OnceLock::new() })))
     }
 
     /// As written.
@@ -150,7 +150,7 @@ impl From<String> for Pattern {
 
 impl From<Pattern> for String {
     fn from(pattern: Pattern) -> String {
-        pattern.0.map(|expression| expression.text).unwrap_or_default()
+        pattern.as_str().to_owned()
     }
 }
 
@@ -213,9 +213,16 @@ mod tests {
     }
 
     #[test]
+    fn a_copy_compiles_for_the_original() {
+        let original = Pattern::from("x".to_owned());
+        assert_eq!(original.clone().is_in("x"), Some(true));
+        assert!(original.0.unwrap().compiled.get().is_some());
+    }
+
+    #[test]
     fn a_copy_is_equal_whether_it_was_used_or_not() {
         let used = Pattern::from("x".to_owned());
-        let fresh = used.clone();
+        let fresh = Pattern::from("x".to_owned());
         assert_eq!(used.is_in("x"), Some(true));
         assert_eq!(used, fresh);
         assert_eq!(serde_json::to_string(&used).unwrap(), "\"x\"");

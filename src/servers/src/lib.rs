@@ -9,6 +9,7 @@ mod base;
 pub mod data;
 mod fence;
 mod health;
+mod interner;
 pub mod pack;
 mod reader;
 mod roster;

@@ -1,6 +1,7 @@
 //! Agents and modules of the shards that are held, with the state their next sample needs. Pure.
 
 use crate::data::alerts::AgentAlerts;
+use crate::interner::Interner;
 use elpis_monitor::{
     Agent, AgentId, AgentInfo, AgentMode, AgentOwn, Context, Curve, Event, FileTime, Module, ModuleId,
     ModuleState, Outcome, Past, Silence, Status, heard_agent, interval_of, plain_name, rejudge,
@@ -8,15 +9,36 @@ use elpis_monitor::{
 use elpis_store::{LoadedAgent, Seen};
 use foldhash::{HashMap, HashMapExt as _};
 use std::num::NonZeroU64;
+use std::sync::Arc;
 
 /// A module and its state.
 #[derive(Clone, Debug)]
 pub(crate) struct Held {
-    pub(crate) module: Module,
+    pub(crate) id: ModuleId,
+    agent: AgentId,
+    position: u16,
+    /// Shared with modules of other agents, so its id, agent and position are 0: see [`Held::module`].
+    pub(crate) settings: Arc<Module>,
     pub(crate) state: ModuleState,
     /// What only modules need that agents' files feed.
     pub(crate) fed: Fed,
     pub(crate) covered: Covered,
+}
+
+impl Held {
+    fn new(mut module: Module, state: ModuleState, interner: &mut Interner) -> Held {
+        if module.is_check() {
+            forget_texts(&mut module);
+        }
+        let Module { id, agent, position, .. } = module;
+        let settings = interner.intern(module);
+        Held { id, agent, position, settings, state, fed: Fed::default(), covered: Covered::default() }
+    }
+
+    /// The whole module, for whatever names it in a row or an event. A copy: make one for each value.
+    pub(crate) fn module(&self) -> Module {
+        Module { id: self.id, agent: self.agent, position: self.position, ..Module::clone(&self.settings) }
+    }
 }
 
 /// Alert rules that cover a module, by their places in the list of this revision: most values concern none.
@@ -84,17 +106,12 @@ pub(crate) struct HeldAgent {
 }
 
 impl HeldAgent {
-    pub(crate) fn new(loaded: LoadedAgent, since: i64) -> HeldAgent {
-        let LoadedAgent { agent, modules, seen, next_position, info, own, alerts } = loaded;
-        let held = |(mut module, state): (Module, ModuleState)| {
-            if module.is_check() {
-                forget_texts(&mut module);
-            }
-            Held { module, state, fed: Fed::default(), covered: Covered::default() }
-        };
-        let mut modules: Vec<Held> = modules.into_iter().map(held).collect();
-        modules.sort_unstable_by_key(|held| held.module.id);
-        modules.shrink_to_fit();
+    fn new(loaded: LoadedAgent, since: i64, interner: &mut Interner) -> HeldAgent {
+        let LoadedAgent { agent, modules: read, seen, next_position, info, own, alerts } = loaded;
+        // Not collected: that would keep the larger room in which they were read.
+        let mut modules = Vec::with_capacity(read.len());
+        modules.extend(read.into_iter().map(|(module, state)| Held::new(module, state, interner)));
+        modules.sort_unstable_by_key(|held| held.id);
         let last = FileTime { said: agent.last_remote_contact, received: agent.last_contact };
         let last = Some(last).filter(|last| last.said > 0);
         // Another process has told it, if it was told.
@@ -127,7 +144,7 @@ impl HeldAgent {
     }
 
     pub(crate) fn position(&self, module: ModuleId) -> Option<usize> {
-        self.modules.binary_search_by_key(&module, |held| held.module.id).ok()
+        self.modules.binary_search_by_key(&module, |held| held.id).ok()
     }
 
     /// Its files make agents and modules, and change them.
@@ -139,16 +156,17 @@ impl HeldAgent {
     /// A network check has this name.
     pub(crate) fn has_check(&self, name: &str) -> bool {
         let plain = plain_name(name);
-        self.modules.iter().any(|held| held.module.is_check() && plain_name(&held.module.name) == plain)
+        self.modules.iter().any(|held| held.settings.is_check() && plain_name(&held.settings.name) == plain)
     }
 
     /// The module that has to be well for the others to be judged.
     fn find_safe(&mut self) {
         let name = Some(plain_name(&self.own.safe_mode)).filter(|name| !name.is_empty());
         let is_it = |held: &&Held| {
-            name.as_ref().is_some_and(|name| !held.module.disabled && plain_name(&held.module.name) == *name)
+            name.as_ref()
+                .is_some_and(|name| !held.settings.disabled && plain_name(&held.settings.name) == *name)
         };
-        self.safe = self.modules.iter().find(is_it).map(|held| held.module.id);
+        self.safe = self.modules.iter().find(is_it).map(|held| held.id);
     }
 
     /// That module, while it is critical: no other one is judged.
@@ -162,7 +180,7 @@ impl HeldAgent {
     pub(crate) fn hear_only(&mut self, at: usize, now: i64) {
         let Some(held) = self.modules.get_mut(at) else { return };
         held.state.utimestamp = now;
-        self.seen.record(&held.module, &held.state);
+        self.seen.record(&held.module(), &held.state);
     }
 
     /// It sends no files: longer than twice its interval.
@@ -201,8 +219,9 @@ impl HeldAgent {
             let Some(held) = self.position(before.id).and_then(|at| self.modules.get_mut(at)) else {
                 continue;
             };
-            if let Some(outcome) = rejudge(&self.agent, before, &held.module, &held.state, ctx) {
-                held.state = write(&self.agent, &held.module, outcome);
+            let module = held.module();
+            if let Some(outcome) = rejudge(&self.agent, before, &module, &held.state, ctx) {
+                held.state = write(&self.agent, &module, outcome);
             }
         }
     }
@@ -239,6 +258,7 @@ pub(crate) struct Roster {
     agents: HashMap<AgentId, Box<HeldAgent>>,
     by_module: HashMap<ModuleId, AgentId>,
     by_shard: HashMap<u16, Vec<AgentId>>,
+    interner: Interner,
 }
 
 impl Roster {
@@ -266,7 +286,7 @@ impl Roster {
     /// Takes in an agent as read from the database. Settings are replaced; the state of a module that is held already
     /// stays: memory is ahead of the database.
     pub(crate) fn put(&mut self, loaded: LoadedAgent, since: i64) -> Renewed {
-        let mut fresh = HeldAgent::new(loaded, since);
+        let mut fresh = HeldAgent::new(loaded, since, &mut self.interner);
         let id = fresh.agent.id;
         let mut renewed = Renewed::default();
         if let Some(held) = self.agents.remove(&id) {
@@ -277,7 +297,7 @@ impl Roster {
                 (held.info, held.past, held.parent, held.told);
             (fresh.silence_told, fresh.last_silence) = (held.silence_told, held.last_silence);
             fresh.was_stopped = held.was_stopped;
-            let is_there = |module| held.modules.iter().any(|held| held.module.id == module);
+            let is_there = |module| held.modules.iter().any(|held| held.id == module);
             fresh.alerts.go_on(held.alerts, is_there);
             // What is given back to its files is taken from the next one.
             let is_given_back = held.own.kept.iter().any(|one| !fresh.own.kept.contains(one));
@@ -287,28 +307,30 @@ impl Roster {
             // Nobody listened while it was disabled.
             let mut is_enabled = held.agent.disabled && !fresh.agent.disabled;
             for old in held.modules {
-                let at = fresh.position(old.module.id);
+                let at = fresh.position(old.id);
                 let interval_s = at
                     .and_then(|at| fresh.modules.get(at))
-                    .map_or(0, |new| interval_of(&fresh.agent, &new.module));
+                    .map_or(0, |new| interval_of(&fresh.agent, &new.settings));
                 match at.and_then(|at| fresh.modules.get_mut(at)) {
                     Some(new) => {
-                        is_enabled |= old.module.disabled && !new.module.disabled;
+                        is_enabled |= old.settings.disabled && !new.settings.disabled;
+                        let (before, after) = (&old.settings, &new.settings);
+                        if (&before.warning, &before.critical) != (&after.warning, &after.critical) {
+                            renewed.limits.push(old.module());
+                        }
                         (new.state, new.fed) = (old.state, old.fed);
-                        if interval_s != interval_of(&held.agent, &old.module) && new.module.cron.is_empty() {
+                        if interval_s != interval_of(&held.agent, &old.settings)
+                            && new.settings.cron.is_empty()
+                        {
                             new.state.current_interval = interval_s;
                         }
                         if is_given_back {
                             new.fed.settings = 0;
                         }
-                        let (before, after) = (&old.module, &new.module);
-                        if (&before.warning, &before.critical) != (&after.warning, &after.critical) {
-                            renewed.limits.push(old.module);
-                        }
                     }
                     None => {
-                        self.by_module.remove(&old.module.id);
-                        renewed.gone.push(old.module.id);
+                        self.by_module.remove(&old.id);
+                        renewed.gone.push(old.id);
                     }
                 }
             }
@@ -319,8 +341,8 @@ impl Roster {
             self.by_shard.entry(fresh.shard).or_default().push(id);
         }
         for held in &fresh.modules {
-            self.by_module.insert(held.module.id, id);
-            renewed.present.push(held.module.id);
+            self.by_module.insert(held.id, id);
+            renewed.present.push(held.id);
         }
         self.agents.insert(id, Box::new(fresh));
         renewed
@@ -330,6 +352,7 @@ impl Roster {
     pub(crate) fn add_modules(&mut self, agent: AgentId, made: Vec<Module>) -> bool {
         let Some(held) = self.agents.get_mut(&agent) else { return false };
         let mut are_checks = false;
+        held.modules.reserve_exact(made.len());
         for module in made {
             if held.position(module.id).is_some() {
                 continue;
@@ -341,11 +364,19 @@ impl Roster {
             held.next_position = held.next_position.max(module.position.saturating_add(1));
             self.by_module.insert(module.id, agent);
             let state = ModuleState::new(&module);
-            let at = held.modules.partition_point(|held| held.module.id < module.id);
-            held.modules.insert(at, Held { module, state, fed: Fed::default(), covered: Covered::default() });
+            let at = held.modules.partition_point(|held| held.id < module.id);
+            held.modules.insert(at, Held::new(module, state, &mut self.interner));
         }
         held.find_safe();
         are_checks
+    }
+
+    /// Takes other settings of a module that is held.
+    pub(crate) fn renew(&mut self, module: Module) {
+        let Some(agent) = self.agents.get_mut(&module.agent) else { return };
+        if let Some(held) = agent.position(module.id).and_then(|at| agent.modules.get_mut(at)) {
+            held.settings = self.interner.intern(module);
+        }
     }
 
     /// Forgets an agent; gives back its modules.
@@ -354,7 +385,7 @@ impl Roster {
         if let Some(ids) = self.by_shard.get_mut(&held.shard) {
             ids.retain(|id| *id != agent);
         }
-        let modules: Vec<ModuleId> = held.modules.iter().map(|held| held.module.id).collect();
+        let modules: Vec<ModuleId> = held.modules.iter().map(|held| held.id).collect();
         for module in &modules {
             self.by_module.remove(module);
         }
@@ -366,5 +397,36 @@ impl Roster {
         for agent in self.by_shard.remove(&shard).unwrap_or_default() {
             self.remove(agent);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use elpis_monitor::ModuleType;
+
+    /// An agent with one module, which is set like that of every other one.
+    fn put(roster: &mut Roster, number: u16) -> Module {
+        let agent = Agent { id: AgentId(number.into()), ..Agent::default() };
+        let module = Module::with_defaults(agent.id, "load", ModuleType::GENERIC_DATA);
+        let module = Module { id: ModuleId(10 * u32::from(number)), position: number, ..module };
+        let modules = vec![(module.clone(), ModuleState::new(&module))];
+        let (seen, info, own, alerts) = Default::default();
+        roster.put(LoadedAgent { agent, modules, seen, next_position: 9, info, own, alerts }, 0);
+        module
+    }
+
+    fn held<'a>(roster: &'a Roster, module: &Module) -> &'a Held {
+        &roster.get(module.agent).unwrap().modules[0]
+    }
+
+    #[test]
+    fn modules_that_share_their_settings_change_each_by_itself() {
+        let mut roster = Roster::default();
+        let (first, second) = (put(&mut roster, 1), put(&mut roster, 2));
+        assert!(Arc::ptr_eq(&held(&roster, &first).settings, &held(&roster, &second).settings));
+        let changed = Module { interval_s: 600, ..second };
+        roster.renew(changed.clone());
+        assert_eq!((held(&roster, &first).module(), held(&roster, &changed).module()), (first, changed));
     }
 }

@@ -58,31 +58,32 @@ impl Rounds {
                     module.fed.curve = None;
                 }
                 // After a takeover a module gets one interval to be heard.
-                let heard_s = i64::from(interval_of(&held.agent, &module.module));
-                let measured = measured(held.shard, &module.module);
-                let is_stopped = stopped.is_some_and(|safe| safe != module.module.id);
+                let heard_s = i64::from(interval_of(&held.agent, &module.settings));
+                let whole = module.module();
+                let measured = measured(held.shard, &whole);
+                let is_stopped = stopped.is_some_and(|safe| safe != module.id);
                 if is_stopped || measured.is_none_or(|measured| measured.max(since) + heard_s >= ctx.now) {
                     continue;
                 }
-                if let Some(outcome) = detect_unknown(&held.agent, &module.module, &module.state, ctx) {
+                if let Some(outcome) = detect_unknown(&held.agent, &whole, &module.state, ctx) {
                     found.push((at, outcome));
                 }
             }
             tell_once(held, &mut found, ctx);
             for (at, outcome) in found {
                 let Some(module) = held.modules.get_mut(at) else { continue };
-                module.state = write(&held.agent, &module.module, outcome);
-                silent.push((id, module.module.id));
+                module.state = write(&held.agent, &module.module(), outcome);
+                silent.push((id, module.id));
             }
             let HeldAgent { agent, modules, .. } = held;
             let is_silent = |one: &&Held| {
-                let is_keep_alive = one.module.module_type == ModuleType::KEEP_ALIVE;
+                let is_keep_alive = one.settings.module_type == ModuleType::KEEP_ALIVE;
                 let is_bad = one.state.status == Status::Unknown
                     || (is_keep_alive && !matches!(one.state.status, Status::Normal | Status::NotInit));
-                let is_judged = stopped.is_none_or(|safe| safe == one.module.id);
-                is_bad && is_judged && !one.module.disabled && !agent.disabled
+                let is_judged = stopped.is_none_or(|safe| safe == one.id);
+                is_bad && is_judged && !one.settings.disabled && !agent.disabled
             };
-            silent.extend(modules.iter().filter(is_silent).map(|one| (id, one.module.id)));
+            silent.extend(modules.iter().filter(is_silent).map(|one| (id, one.id)));
         }
         silent.dedup();
         silent
@@ -91,14 +92,14 @@ impl Rounds {
 
 /// A silent agent is one cause: one event for all modules that its files feed, whenever their own time is over.
 fn tell_once(held: &mut HeldAgent, found: &mut [(usize, Outcome)], ctx: &Context<'_>) {
-    let is_fed = |at: usize| held.modules.get(at).is_some_and(|held| !held.module.is_check());
+    let is_fed = |at: usize| held.modules.get(at).is_some_and(|held| !held.settings.is_check());
     let mut found: Vec<_> = found.iter_mut().filter(|(at, _)| is_fed(*at)).collect();
     let is_unknown = |event: &Event| event.event_type == EventType::GoingUnknown;
     if !held.is_silent(ctx.now) || !found.iter().any(|(_, outcome)| outcome.events.iter().any(is_unknown)) {
         return;
     }
     let names: Vec<&str> =
-        found.iter().filter_map(|(at, _)| Some(held.modules.get(*at)?.module.name.as_str())).collect();
+        found.iter().filter_map(|(at, _)| Some(held.modules.get(*at)?.settings.name.as_str())).collect();
     let event = silent_agent(&held.agent, &names, ctx);
     found.iter_mut().for_each(|(_, outcome)| outcome.events.retain(|event| !is_unknown(event)));
     if held.silence_told == 0
@@ -168,7 +169,7 @@ mod tests {
         assert!(held.is_heard(&ctx).is_none());
         let reading = Reading { time: 2000, raw: "1".into(), given_status: None };
         let before = held.modules[0].state.clone();
-        let back = process(&held.agent, &held.modules[0].module, &before, &reading, &ctx);
+        let back = process(&held.agent, &held.modules[0].module(), &before, &reading, &ctx);
         let was_worse = ModuleState { known_status: Status::Critical, ..before.clone() };
         let told_itself = ModuleState { last_status_change: 1100, ..before.clone() };
         assert!(held.says_nothing_new(&before, &back, 2000));

@@ -44,19 +44,19 @@ impl<'a> Names<'a> {
 
     fn find(&self, name: &str) -> Option<&'a Held> {
         let next = self.next.get();
-        let is_next = |held: &Held| held.module.name == name && !held.module.is_check();
+        let is_next = |held: &Held| held.settings.name == name && !held.settings.is_check();
         let at = if self.modules.get(next).is_some_and(is_next) { next } else { self.look_up(name)? };
         self.next.set(at + 1);
         self.modules.get(at)
     }
 
     fn look_up(&self, name: &str) -> Option<usize> {
-        let fed = || self.modules.iter().enumerate().filter(|(_, held)| !held.module.is_check());
-        let exact = || fed().map(|(at, held)| (held.module.name.as_str(), at)).collect();
+        let fed = || self.modules.iter().enumerate().filter(|(_, held)| !held.settings.is_check());
+        let exact = || fed().map(|(at, held)| (held.settings.name.as_str(), at)).collect();
         let plain = || {
             let mut plain = HashMap::new();
             for (at, held) in fed() {
-                plain.entry(plain_name(&held.module.name)).or_insert(at);
+                plain.entry(plain_name(&held.settings.name)).or_insert(at);
             }
             plain
         };
@@ -71,7 +71,7 @@ fn parent_in(names: &Names<'_>, module: PackedModule<'_>) -> Option<ModuleId> {
         return Some(ModuleId(0));
     }
     let parent = names.find(module.tag("module_parent").filter(|name| !name.trim().is_empty())?)?;
-    Some(parent.module.id).filter(|_| plain_name(&parent.module.name) != plain_name(module.name()))
+    Some(parent.id).filter(|_| plain_name(&parent.settings.name) != plain_name(module.name()))
 }
 
 /// Settings as a file has them, in one number: most files say what the last one said.
@@ -142,11 +142,11 @@ impl Lane {
         let (mut changes, mut parents) = (Vec::new(), Vec::new());
         let names = Names::of(held);
         for module in report.modules() {
-            let Some(stands) = names.find(module.name()).filter(|held| !held.module.disabled) else {
+            let Some(stands) = names.find(module.name()).filter(|held| !held.settings.disabled) else {
                 continue;
             };
-            let name = &stands.module.name;
-            if !seen.insert(stands.module.id) {
+            let name = &stands.settings.name;
+            if !seen.insert(stands.id) {
                 let text = "stands in the file more than once; all its values are taken, in order";
                 remarks.push(remark(name, "twice", text.to_owned()));
             }
@@ -160,19 +160,19 @@ impl Lane {
                     // The file speaks of now, however its clock went meanwhile.
                     reading.time = if value.of_file { reading.time.max(newest) } else { reading.time };
                 }
-                (stands.module.id, reading)
+                (stands.id, reading)
             }));
-            parents.extend(parent_in(&names, module).map(|parent| (stands.module.id, parent)));
+            parents.extend(parent_in(&names, module).map(|parent| (stands.id, parent)));
             let settings = settings_hash(module, interval_s);
             if settings != stands.fed.settings {
-                remarks.extend(settings_remarks(name, module, &stands.module, interval_s));
+                remarks.extend(settings_remarks(name, module, &stands.settings, interval_s));
                 let renewed =
-                    if learning { renewed(module, &stands.module, &held.own, interval_s) } else { None };
-                changes.push(Change { module: stands.module.id, settings, renewed });
+                    if learning { renewed(module, &stands.module(), &held.own, interval_s) } else { None };
+                changes.push(Change { module: stands.id, settings, renewed });
             }
         }
-        let alive = held.modules.iter().filter(|held| held.module.module_type == ModuleType::KEEP_ALIVE);
-        for held in alive.filter(|held| !held.module.disabled) {
+        let alive = held.modules.iter().filter(|held| held.settings.module_type == ModuleType::KEEP_ALIVE);
+        for held in alive.filter(|held| !held.settings.disabled) {
             // Whatever its values say of the past: the agent lives.
             let time = match standing {
                 Standing::Current { shift_s } => facts.time + shift_s,
@@ -180,7 +180,7 @@ impl Lane {
             };
             let reading =
                 Reading { time: time.max(held.state.timestamp), raw: "1".to_owned(), given_status: None };
-            values.push((held.module.id, reading));
+            values.push((held.id, reading));
         }
         self.note(id, facts, report, standing, remarks, (changes, parents));
         // Lists may have the newest value first.
@@ -199,18 +199,19 @@ impl Lane {
         (changes, parents): (Vec<Change>, Vec<(ModuleId, ModuleId)>),
     ) {
         let now = self.base.link.cluster_now_ms().div_euclid(1000);
-        let Some(held) = self.roster.get_mut(id) else { return };
         let mut looked_at = HashSet::new();
         for Change { module, settings, renewed } in changes {
+            let Some(held) = self.roster.get_mut(id) else { return };
             let Some(at) = held.position(module) else { continue };
             let Some(stands) = held.modules.get_mut(at) else { continue };
-            looked_at.insert(stands.module.name.clone());
+            looked_at.insert(stands.settings.name.clone());
             stands.fed.settings = settings;
             if let Some((module, seen)) = renewed {
-                stands.module = module;
+                self.roster.renew(module);
                 self.open.pack.renew(seen);
             }
         }
+        let Some(held) = self.roster.get_mut(id) else { return };
         let mut info = held.info.clone();
         // Scripts send files for an agent, too, and say less of it.
         if !facts.agent.address.is_empty() {
@@ -251,7 +252,7 @@ impl Lane {
         held.info.clone_from(&info);
         let agent = held.agent.clone();
         let module =
-            |name: &str| held.modules.iter().find(|held| held.module.name == name).map(|held| held.module.id);
+            |name: &str| held.modules.iter().find(|held| held.settings.name == name).map(|held| held.id);
         // What comes and goes, as when two scripts report for one agent, is told once a day.
         held.told.retain(|_, at| now - *at < DAY_S);
         let is_news = |remark: &&Remark| {

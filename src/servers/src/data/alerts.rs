@@ -3,7 +3,7 @@
 use super::lane::Lane;
 use crate::base::FirstAlerts;
 use crate::pack::Pack;
-use crate::roster::{Covered, HeldAgent};
+use crate::roster::{Covered, Held, HeldAgent};
 use elpis_monitor::alert::{
     Above, Acknowledged, Counters, Heard, News, Rule, Scope, Step, Turn, Watch, held_back_by,
 };
@@ -150,7 +150,8 @@ impl Alerts {
     pub(super) fn look(
         &self,
         held: &mut HeldAgent,
-        (at, sign): (usize, Sign),
+        (at, module): (usize, &Module),
+        sign: Sign,
         before: Option<&str>,
         (ctx, now_ms): (&Context<'_>, i64),
         pack: &mut Pack,
@@ -158,9 +159,9 @@ impl Alerts {
         let HeldAgent { agent, modules, alerts, .. } = held;
         let Some(one) = modules.get_mut(at) else { return };
         if one.covered.revision != NonZeroU64::new(self.alerting.revision) {
-            one.covered = self.covering(agent, &one.module.name);
+            one.covered = self.covering(agent, &module.name);
         }
-        let (module, state) = (&one.module, &one.state);
+        let state = &one.state;
         if sign == Sign::Value && state.status == Status::NotInit {
             // The first reading of a counter is no value yet.
             return;
@@ -275,18 +276,19 @@ fn told_nobody(heard: &Heard<'_>, rule: &Rule, why: &str, now: i64) -> Event {
 pub(super) fn settle(
     alerts: Option<&Alerts>,
     agent: &mut HeldAgent,
-    (at, outcome): (usize, Outcome),
+    (at, module): (usize, &Module),
+    outcome: Outcome,
     (ctx, now_ms): (&Context<'_>, i64),
     pack: &mut Pack,
 ) {
     let Some(held) = agent.modules.get_mut(at) else { return };
     let sign = Sign::of(&outcome);
-    let after = pack.add(&agent.agent, &held.module, outcome);
+    let after = pack.add(&agent.agent, module, outcome);
     let before = std::mem::replace(&mut held.state, after);
-    agent.seen.record(&held.module, &held.state);
+    agent.seen.record(module, &held.state);
     if let Some((sign, alerts)) = sign.zip(alerts) {
         let value = (before.utimestamp > 0).then_some(before.data.as_str());
-        alerts.look(agent, (at, sign), value, (ctx, now_ms), pack);
+        alerts.look(agent, (at, module), sign, value, (ctx, now_ms), pack);
     }
 }
 
@@ -298,7 +300,8 @@ impl Lane {
         for (agent, module) in silent {
             let Some(held) = self.roster.get_mut(agent) else { continue };
             let Some(at) = held.position(module) else { continue };
-            self.alerts.look(held, (at, Sign::Silence), None, (&ctx, now_ms), &mut self.open.pack);
+            let Some(module) = held.modules.get(at).map(Held::module) else { continue };
+            self.alerts.look(held, (at, &module), Sign::Silence, None, (&ctx, now_ms), &mut self.open.pack);
         }
     }
 }

@@ -121,11 +121,11 @@ impl Attendants {
 /// PURE: what is to be found out of an agent.
 pub(super) fn checks_of(held: &HeldAgent) -> AgentChecks {
     let HeldAgent { agent, shard, modules, .. } = held;
-    let runs = modules.iter().filter(|held| !held.module.disabled && !agent.disabled);
+    let runs = modules.iter().filter(|held| !held.settings.disabled && !agent.disabled);
     let order = |held: &crate::roster::Held| {
-        let module = &held.module;
+        let module = &held.settings;
         Some(Order {
-            module: module.id,
+            module: held.id,
             module_type: module.module_type,
             interval_s: interval_of(agent, module),
             last_slot: held.state.last_slot,

@@ -96,9 +96,10 @@ impl Lane {
         let at = agent.position(checked.module)?;
         let is_stopped = agent.stopped_but().is_some_and(|safe| safe != checked.module);
         let held = agent.modules.get_mut(at)?;
-        if held.module.disabled || agent.agent.disabled || !held.module.is_check() {
+        if held.settings.disabled || agent.agent.disabled || !held.settings.is_check() {
             return None;
         }
+        let module = held.module();
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         let found = std::mem::replace(&mut checked.found, Ok(String::new()));
         let answers = found.is_ok();
@@ -113,24 +114,24 @@ impl Lane {
                 let reading = Reading { time: checked.slot, raw, given_status: None };
                 // A remark is none of the rules' business.
                 let before = std::mem::take(&mut held.state.last_error);
-                let outcome = process(&agent.agent, &held.module, &held.state, &reading, &ctx);
+                let outcome = process(&agent.agent, &module, &held.state, &reading, &ctx);
                 let outcome = remarked(outcome, &before, std::mem::take(&mut checked.note));
                 held.state.last_error = before;
                 outcome
             }
-            Err(why) => process_error(&agent.agent, &held.module, &held.state, checked.slot, &why, &ctx),
+            Err(why) => process_error(&agent.agent, &module, &held.state, checked.slot, &why, &ctx),
         };
         if outcome.duplicate {
             return None;
         }
         let pack = &mut self.open.pack;
         let now_ms = self.base.link.cluster_now_ms();
-        settle((!is_stopped).then_some(&self.alerts), agent, (at, outcome), (&ctx, now_ms), pack);
+        settle((!is_stopped).then_some(&self.alerts), agent, (at, &module), outcome, (&ctx, now_ms), pack);
         pack.executed(checked.module, checked.slot, checked.forced, by);
         pack.touch(id, ServerKind::Network, by);
         if checked.forced
             && let Some(held) = agent.modules.get_mut(at)
-            && let Some(check) = &mut held.module.check
+            && let Some(check) = &mut Arc::make_mut(&mut held.settings).check
         {
             check.forced = false;
         }

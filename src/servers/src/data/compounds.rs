@@ -2,8 +2,9 @@
 
 use super::alerts::settle;
 use super::lane::Lane;
-use crate::roster::Held;
-use elpis_monitor::{Agent, Context, ModuleId, ModuleState, Outcome, Reading, Status, interval_of, process};
+use elpis_monitor::{
+    Agent, Context, Module, ModuleId, ModuleState, Outcome, Reading, Status, interval_of, process,
+};
 use elpis_store::ServerKind;
 
 const GONE: &str = "one of the modules that it looks at was deleted; change the compound alert";
@@ -27,28 +28,32 @@ impl Lane {
             if is_stopped || !self.shards.is_held(agent.shard) {
                 continue;
             }
-            let Some(outcome) = judged(&agent.agent, held, *has_fired, &ctx) else { continue };
-            settle(Some(&self.alerts), agent, (at, outcome), (&ctx, now_ms), &mut self.open.pack);
+            let module = held.module();
+            let Some(outcome) = judged(&agent.agent, &module, &held.state, *has_fired, &ctx) else {
+                continue;
+            };
+            settle(Some(&self.alerts), agent, (at, &module), outcome, (&ctx, now_ms), &mut self.open.pack);
             self.open.pack.touch(id, ServerKind::Data, None);
         }
     }
 }
 
 /// `None` = there is nothing new to say.
-fn judged(agent: &Agent, held: &Held, has_fired: Option<bool>, ctx: &Context<'_>) -> Option<Outcome> {
-    let Held { module, state, .. } = held;
+fn judged(
+    agent: &Agent,
+    module: &Module,
+    state: &ModuleState,
+    has_fired: Option<bool>,
+    ctx: &Context<'_>,
+) -> Option<Outcome> {
     if agent.disabled || module.disabled {
         return None;
     }
     let Some(has_fired) = has_fired else {
+        let is_news = state.last_error != GONE;
         let state = ModuleState { last_error: GONE.to_owned(), ..state.clone() };
         let refused = Some(GONE.to_owned());
-        return (held.state.last_error != GONE).then(|| Outcome {
-            state,
-            refused,
-            state_row_changed: true,
-            ..Outcome::default()
-        });
+        return is_news.then(|| Outcome { state, refused, state_row_changed: true, ..Outcome::default() });
     };
     let value = if has_fired { "0" } else { "1" };
     let is_due = ctx.now - state.utimestamp >= i64::from(interval_of(agent, module));

@@ -20,13 +20,13 @@ impl Lane {
             let Some(held) = held.position(*module).and_then(|at| held.modules.get(at)) else { continue };
             let is_late = reading.time < Taken::newest(&held.state).time.max(held.state.timestamp);
             let reaches = held.fed.curve.as_ref().is_some_and(|held| held.curve.reaches(reading.time));
-            if !is_late || reaches || !held.module.history_data || self.settings.lifo {
+            if !is_late || reaches || !held.settings.history_data || self.settings.lifo {
                 continue;
             }
             // What else waited in the same buffer is not older than the silence.
             let begin = held.fed.silence.as_ref().map_or(reading.time, |silence| silence.before.time);
             let since = begin.min(reading.time);
-            let wanted = &mut wanted[usize::from(held.module.is_text())];
+            let wanted = &mut wanted[usize::from(held.settings.is_text())];
             match wanted.iter_mut().find(|(id, _)| id == module) {
                 Some((_, at)) => *at = since.min(*at),
                 None => wanted.push((*module, since)),
@@ -64,21 +64,22 @@ pub(super) fn join(
     ctx: &Context<'_>,
     pack: &mut Pack,
 ) -> Option<String> {
+    let module = held.module();
     let Some(late) = held.fed.curve.as_mut() else {
         return Some(
             "it is older than the newest one, and the curve that it belongs to could not be read".to_owned(),
         );
     };
     late.joined = ctx.now;
-    let joined = match late.curve.join(&held.module, &reading.raw, reading.time) {
+    let joined = match late.curve.join(&module, &reading.raw, reading.time) {
         Ok(joined) => joined,
         Err(why) => return Some(why),
     };
-    pack.reshape(held.module.id, joined.rows);
+    pack.reshape(held.id, joined.rows);
     held.state.last_try = joined.last_stored.unwrap_or(held.state.last_try);
     if let Some(number) = joined.newest {
-        let outcome = correct(agent, &held.module, &held.state, number, ctx);
-        held.state = pack.add(agent, &held.module, outcome);
+        let outcome = correct(agent, &module, &held.state, number, ctx);
+        held.state = pack.add(agent, &module, outcome);
     }
     None
 }
@@ -86,7 +87,7 @@ pub(super) fn join(
 /// Notes a silence that ends, for what may come late, and keeps a curve that is held up to date.
 pub(super) fn follow(agent: &Agent, held: &mut Held, outcome: &Outcome, now: i64) {
     let (before, after) = (Taken::newest(&held.state), Taken::newest(&outcome.state));
-    let interval_s = i64::from(interval_of(agent, &held.module));
+    let interval_s = i64::from(interval_of(agent, &held.settings));
     if before.time > 0 && after.time - before.time > interval_s * 3 / 2 {
         held.fed.silence = Some(Box::new(Silence { before, after }));
     }
@@ -95,7 +96,7 @@ pub(super) fn follow(agent: &Agent, held: &mut Held, outcome: &Outcome, now: i64
             held.fed.curve = None;
         } else if after.time > before.time {
             let value = outcome.row.as_ref().map(|(_, value)| value);
-            late.curve.follow(&outcome.state, value, held.module.is_text());
+            late.curve.follow(&outcome.state, value, held.settings.is_text());
         }
     }
 }

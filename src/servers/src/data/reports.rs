@@ -360,7 +360,8 @@ impl Lane {
                 continue;
             }
             let Some(held) = agent.modules.get(at) else { continue };
-            let mut outcome = process(&agent.agent, &held.module, &held.state, &reading, &ctx);
+            let module = held.module();
+            let mut outcome = process(&agent.agent, &module, &held.state, &reading, &ctx);
             if agent.says_nothing_new(&held.state, &outcome, now) {
                 outcome.events.clear();
             }
@@ -376,7 +377,7 @@ impl Lane {
                 if now - held.fed.refusal_told > DAY_S {
                     held.fed.refusal_told = now;
                     let text = format!("a value was refused: {why}");
-                    pack.event(trouble(Some(&agent.agent), Some(module), &held.module.name, &text, now));
+                    pack.event(trouble(Some(&agent.agent), Some(module.id), &module.name, &text, now));
                 }
             }
             if outcome.late {
@@ -385,10 +386,10 @@ impl Lane {
             // Newer than all that came before: nothing can stand in its second.
             let newest = held.state.timestamp.max(held.state.last_try);
             if let Some((second, _)) = outcome.row.as_ref().filter(|(second, _)| *second <= newest) {
-                pack.may_stand(module, *second);
+                pack.may_stand(module.id, *second);
             }
             late::follow(&agent.agent, held, &outcome, now);
-            settle(Some(&self.alerts), agent, (at, outcome), (&ctx, now_ms), pack);
+            settle(Some(&self.alerts), agent, (at, &module), outcome, (&ctx, now_ms), pack);
         }
         if refused > 0 {
             self.base.link.progress().refused(refused);

@@ -1,0 +1,70 @@
+//! Settings that modules of many agents have alike, held once: they are two thirds of a module's size. Pure.
+
+use elpis_monitor::{AgentId, Module, ModuleId};
+use foldhash::HashMap;
+use std::hash::BuildHasher as _;
+use std::sync::Arc;
+
+/// Entries that are kept in any case before those that no module has any more are looked for.
+const SPARE: usize = 1_000;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Interner {
+    /// By a hash of what differs most often. Of settings with the same hash only the newest are shared further.
+    known: HashMap<u64, Arc<Module>>,
+    /// Entries that were in use at the last sweep.
+    in_use: usize,
+}
+
+impl Interner {
+    /// A module's settings: the module without its id, agent and position.
+    pub(crate) fn intern(&mut self, module: Module) -> Arc<Module> {
+        let settings = Module { id: ModuleId(0), agent: AgentId(0), position: 0, ..module };
+        let Module { name, description, interval_s, warning, critical, check, .. } = &settings;
+        let limits = [warning.min, warning.max, critical.min, critical.max].map(f64::to_bits);
+        let hash = self.known.hasher().hash_one((name, description, interval_s, limits, check));
+        if let Some(known) = self.known.get(&hash).filter(|known| ***known == settings) {
+            return known.clone();
+        }
+        if self.known.len() >= 2 * self.in_use + SPARE {
+            self.known.retain(|_, known| Arc::strong_count(known) > 1);
+            self.in_use = self.known.len();
+        }
+        let settings = Arc::new(settings);
+        self.known.insert(hash, settings.clone());
+        settings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use elpis_monitor::ModuleType;
+
+    fn module(number: u32, name: &str) -> Module {
+        let module = Module::with_defaults(AgentId(number), name, ModuleType::GENERIC_DATA);
+        Module { id: ModuleId(number), position: 3, ..module }
+    }
+
+    #[test]
+    fn only_equal_settings_are_shared() {
+        let mut interner = Interner::default();
+        let first = interner.intern(module(1, "load"));
+        assert!(Arc::ptr_eq(&first, &interner.intern(module(2, "load"))));
+        assert_eq!(interner.intern(module(3, "Load")).name, "Load");
+        // No part of the hash.
+        let quiet = interner.intern(Module { quiet: true, ..module(4, "load") });
+        assert!(quiet.quiet && !first.quiet && !interner.intern(module(5, "load")).quiet);
+    }
+
+    #[test]
+    fn settings_that_no_module_has_any_more_go() {
+        let mut interner = Interner::default();
+        let stays = interner.intern(module(1, "load"));
+        for number in 0..10_000 {
+            interner.intern(module(2, &format!("job {number}")));
+        }
+        assert!(interner.known.len() <= SPARE + 2, "{}", interner.known.len());
+        assert!(Arc::ptr_eq(&stays, &interner.intern(module(3, "load"))));
+    }
+}
