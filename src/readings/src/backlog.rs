@@ -87,6 +87,10 @@ impl Backlog {
         while let Some(reading) = rest.pop_back() {
             self.waiting.push_front(reading);
         }
+        // A start or an outage must not keep its room for ever.
+        if self.waiting.is_empty() {
+            self.waiting.shrink_to(4 * DELIVERY);
+        }
         if readings.is_empty() {
             return None;
         }

@@ -22,8 +22,10 @@ const AGAIN: Duration = Duration::from_millis(50);
 const LONGEST: Duration = Duration::from_secs(1);
 /// How long it may take to answer a new connection.
 const ANSWER: Duration = Duration::from_secs(10);
-/// Messages under way in each direction.
+/// Messages on their way to the judge.
 const UNDER_WAY: usize = 64;
+/// Messages of the judge that are read ahead. Few: unpacked, a shard's checks take several times the room.
+const READ_AHEAD: usize = 4;
 
 /// How a judge is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +110,7 @@ impl Judge {
     /// The one that is reached this way. `source` names the kind of source, and `node` where it runs. Ends when the value
     /// goes.
     pub fn open(way: Way, source: &str, node: &str) -> Judge {
-        let (to, events) = mpsc::channel(UNDER_WAY);
+        let (to, events) = mpsc::channel(READ_AHEAD);
         let end = CancellationToken::new();
         let keep = keep(way, source.to_owned(), node.to_owned(), to);
         tokio::spawn(end.clone().run_until_cancelled_owned(keep));
