@@ -13,8 +13,9 @@ use tracing_subscriber::{EnvFilter, Registry, fmt};
 
 /// Without ELPIS_LOG. openraft warns of every heartbeat that does not arrive, 20 lines a second and lost node for as
 /// long as that lasts; that a node is lost, and since when, the master notes once as a failover. The SNMP library calls
-/// every silent target an error: the check's own result says that.
-const USUAL: &str = "info,openraft=warn,openraft::core::heartbeat=error,async_snmp=off";
+/// every silent target an error: the check's own result says that. sqlx warns of a slow statement with all its text,
+/// which is up to 50 KB for a batch, just when the disk is busy.
+const USUAL: &str = "info,openraft=warn,openraft::core::heartbeat=error,async_snmp=off,sqlx::query=error";
 /// An order that stands longer is looked at again: the timer does not count the time that the machine sleeps.
 const LOOK: Duration = Duration::from_secs(60);
 

@@ -18,7 +18,7 @@ impl Process {
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null());
         if std::env::var_os("ELPIS_LOG").is_none() {
-            command.env("ELPIS_LOG", "warn,async_snmp=off");
+            command.env("ELPIS_LOG", "warn,async_snmp=off,sqlx::query=error");
         }
         Process::of(command)
     }
