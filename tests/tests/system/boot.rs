@@ -289,7 +289,7 @@ fn the_power_is_cut_again_and_again() {
         let guest = Guest::from_disk(firmware, &disk);
         let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
         let api = Api::sign_in(&guest, CHOSEN);
-        guest.until("what was accepted before the cut", SOON, || api.number("load") >= accepted);
+        guest.until("what was accepted before the cut", SOON, || api.has_counted("load", accepted));
         let begin = Instant::now();
         let until = Duration::from_secs(u64::from(3 + cut * 5 % 17));
         while begin.elapsed() < until {
@@ -301,7 +301,7 @@ fn the_power_is_cut_again_and_again() {
     let guest = Guest::from_disk(Firmware::Bios, &disk);
     guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
     let api = Api::sign_in(&guest, CHOSEN);
-    guest.until("what was accepted before the last cut", SOON, || api.number("load") >= accepted);
+    guest.until("what was accepted before the last cut", SOON, || api.has_counted("load", accepted));
     assert!(accepted > 0, "nothing was accepted: this shows nothing");
 }
 

@@ -94,6 +94,15 @@ impl Api<'_> {
         format!("{value:.0}").parse().unwrap_or(0)
     }
 
+    /// Whether each number from 1 to `last` is among a module's samples of the last day.
+    pub(crate) fn has_counted(&self, name: &str, last: u32) -> bool {
+        let modules = self.get("/api/v1/modules");
+        let row = modules.as_array().and_then(|rows| rows.iter().find(|row| row["name"] == name));
+        let data = row.map(|row| self.get(&format!("/api/v1/modules/{}/data?points=5000", row["id"])));
+        let points = data.and_then(|data| data["points"].as_array().cloned()).unwrap_or_default();
+        (1..=last).all(|number| points.iter().any(|point| point["min"] == f64::from(number)))
+    }
+
     /// When a module ran last, Unix seconds; 0 = never.
     pub(crate) fn ran(&self, name: &str) -> i64 {
         let modules = self.get("/api/v1/modules");
