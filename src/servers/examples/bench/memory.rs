@@ -1,7 +1,7 @@
 //! What the servers of a node need for 100,000 modules.
 
 use crate::fake::number;
-use crate::network::{Servers, TARGETS, World};
+use crate::network::{ICMP, RAN, Servers, TARGETS, World};
 use crate::report::Report;
 use crate::tentacle::Server;
 use anyhow::{Result, ensure};
@@ -16,20 +16,23 @@ const BAR_MIB: f64 = 150.0;
 const PEAK_MIB: f64 = 200.0;
 
 pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
-    let world = world().await?;
+    let what = format!("Tentacle, data and network server with {} modules, each run: memory", EACH * TARGETS);
+    let result = |(now, peak): (f64, f64)| {
+        format!("{now:.0} MiB; data and network server {peak:.0} at most, where what both share counts twice")
+    };
+    let (now, peak) = measure(world().await?, program).await?;
+    report.row(what, "150 MiB; 200 at most", result((now, peak)), now <= BAR_MIB && peak <= PEAK_MIB);
+    let unlike = measure(World::new(ICMP.spread(EACH), INTERVAL_S).await?, program).await?;
+    report.row("the same where no two modules have the same settings", "-", result(unlike), true);
+    Ok(())
+}
+
+/// MiB at the end, and at most.
+async fn measure(world: World, program: &Path) -> Result<(f64, f64)> {
     let tentacle = Server::of(program, world.node.clone(), &[]).await?;
     let servers = run_each(&world, program).await?;
     println!("{}", servers.each());
-    let (now, peak) = (servers.both_mib() + tentacle.process.share_mib(), servers.mib("VmHWM"));
-    report.row(
-        format!("Tentacle, data and network server with {} modules, each run: memory", EACH * TARGETS),
-        "150 MiB; 200 at most",
-        format!(
-            "{now:.0} MiB; data and network server {peak:.0} at most, where what both share counts twice"
-        ),
-        now <= BAR_MIB && peak <= PEAK_MIB,
-    );
-    Ok(())
+    Ok((servers.both_mib() + tentacle.process.share_mib(), servers.mib("VmHWM")))
 }
 
 pub(crate) async fn world() -> Result<World> {
@@ -40,7 +43,7 @@ pub(crate) async fn world() -> Result<World> {
 pub(crate) async fn run_each(world: &World, program: &Path) -> Result<Servers> {
     let servers = world.start(program, &[])?;
     sleep(Duration::from_secs(90)).await;
-    let ran = number(&world.db, "SELECT COUNT(*) FROM tmodule_state WHERE last_slot>0").await;
+    let ran = number(&world.db, RAN).await;
     ensure!(ran == i64::from(EACH * TARGETS), "only {ran} modules ran");
     Ok(servers)
 }

@@ -17,6 +17,10 @@ use tokio::time::sleep;
 
 pub(crate) const TARGETS: u32 = 256;
 const WARM: Duration = Duration::from_secs(6);
+/// How long all modules may take for their first results.
+const FIRST: Duration = Duration::from_secs(180);
+/// Modules that have a result.
+pub(crate) const RAN: &str = "SELECT COUNT(*) FROM tmodule_state WHERE last_slot>0";
 /// The targets' counters stand below it.
 pub(crate) const OBJECT: &str = "1.3.6.1.2.1.2.2.1.10";
 const EXECUTIONS: &str = "SELECT COALESCE(SUM(executions), 0) FROM trun_ledger";
@@ -219,9 +223,21 @@ impl World {
         bail!("{} checks never fall behind: {:.0} of {} a second", self.kind.name, best.0, best.1)
     }
 
+    /// A module's first result costs several later ones, and says nothing of the rate that lasts.
+    async fn until_each_ran(&self) -> Result<()> {
+        let (begin, all) = (Instant::now(), i64::from(self.kind.each * TARGETS));
+        while number(&self.db, RAN).await < all {
+            ensure!(begin.elapsed() < FIRST, "some {} checks have not run after {FIRST:?}", self.kind.name);
+            sleep(Duration::from_secs(1)).await;
+        }
+        println!("{}: each has run after {:.0} s", self.kind.name, begin.elapsed().as_secs_f64());
+        Ok(())
+    }
+
     /// Results stored in a second.
     pub(crate) async fn measure(&self, program: &Path, seconds: u64, more: &[&OsStr]) -> Result<f64> {
         let servers = self.start(program, more)?;
+        self.until_each_ran().await?;
         sleep(WARM).await;
         let (before, begin, cpu) = (number(&self.db, EXECUTIONS).await, Instant::now(), servers.cpu_s());
         sleep(Duration::from_secs(seconds)).await;
