@@ -4,7 +4,7 @@ VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 # As machines run it. All targets build the same one: another set of features would replace it each time.
 PROGRAM := cargo build --release -p elpis --bin elpis --features systemd
 # Bench and proofs. With the program among the packages, they share its compiled dependencies.
-TOOL := cargo build --release -p elpis -p elpis-servers -p elpis-system-tests --features elpis/systemd --example
+TOOL := cargo build --release -p elpis -p elpis-data-server -p elpis-system-tests --features elpis/systemd --example
 # Plain words for each target: `make help`.
 help:
 	@echo "make setup  install what building and testing need (apt, cargo), make the shared target folder"

@@ -4,7 +4,7 @@
 use crate::choice::{Choice, choice_of};
 use crate::encryption::Unlock;
 use crate::identity::is_name;
-use elpis_watch::Chosen;
+use elpis_node_api::Chosen;
 use std::net::{IpAddr, Ipv4Addr};
 
 mod servers;

@@ -1,6 +1,6 @@
 //! A node's name, made once and kept on the state disk.
 
-use elpis_watch::durable::write_whole;
+use elpis_node_api::durable::write_whole;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, Read};

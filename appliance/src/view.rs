@@ -2,7 +2,7 @@
 
 use crate::encryption::Locked;
 use elpis_cluster::agent::{NodeLine, Status};
-use elpis_watch::Role;
+use elpis_node_api::Role;
 use std::path::Path;
 
 /// How bad it is.

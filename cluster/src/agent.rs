@@ -68,7 +68,7 @@ use crate::profile::margins::Gauge;
 use crate::raft_node::{self, NodeError, RaftNode};
 use crate::recovery::{self, GivenUp, RecoveryError};
 use crate::types::boot_ms;
-use elpis_watch::{DatabaseKind, Role};
+use elpis_node_api::{DatabaseKind, Role};
 use incarnation::Incarnations;
 use member::Member;
 use registry::Registry;
@@ -206,7 +206,7 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Age
     });
     if let Some(why) = &agent.given_up {
         tracing::error!(why, "this node is no member any more");
-        elpis_watch::status::say(format!("is no member any more: {why}"));
+        elpis_node_api::status::say(format!("is no member any more: {why}"));
         agent.note(None, "cluster", why);
     } else if has_place {
         let identity = agent.identity.lock().await.clone();
@@ -217,7 +217,7 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Age
         }
     } else {
         tracing::info!("this node belongs to no cluster; waiting for `elpis cluster init` or `elpis join`");
-        elpis_watch::status::say("waits to make or join a cluster".to_owned());
+        elpis_node_api::status::say("waits to make or join a cluster".to_owned());
     }
     agent.tasks.spawn(sock::serve(Arc::clone(&agent), listener));
     agent.tasks.spawn(keep::run(Arc::clone(&agent)));

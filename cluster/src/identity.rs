@@ -177,7 +177,7 @@ fn read_place(path: &Path, body: &[u8]) -> Result<Place, IdentityError> {
 
 /// For its owner alone, and whole or not at all.
 pub(crate) fn write_whole(path: &Path, body: &[u8]) -> std::io::Result<()> {
-    elpis_watch::durable::write_whole(path, body, 0o600)
+    elpis_node_api::durable::write_whole(path, body, 0o600)
 }
 
 /// A random uuid (version 4).

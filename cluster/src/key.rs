@@ -6,7 +6,7 @@
 use crate::types::{hex, unhex};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
-use elpis_watch::{NodeId, Role};
+use elpis_node_api::{NodeId, Role};
 use std::fmt;
 
 /// What a sealed text begins with; its number is the version of the form.

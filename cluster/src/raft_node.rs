@@ -403,5 +403,5 @@ pub fn raft_config(cluster: &str, timings: &Timings) -> openraft::Config {
 }
 
 fn remove_log(config: &Config) -> Result<(), NodeError> {
-    Ok(elpis_watch::durable::remove(&config.data_dir.join("raft.redb"))?)
+    Ok(elpis_node_api::durable::remove(&config.data_dir.join("raft.redb"))?)
 }

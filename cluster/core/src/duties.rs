@@ -12,7 +12,7 @@ pub struct Duties {
     pub cannot_judge: String,
     /// Why it cannot run checks now; empty = it can.
     pub cannot_probe: String,
-    /// [`elpis_watch::LEVEL`] of its program.
+    /// [`elpis_node_api::LEVEL`] of its program.
     pub level: u16,
 }
 

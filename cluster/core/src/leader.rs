@@ -14,7 +14,7 @@ use crate::plan::Knowledge;
 use crate::profile::{Profile, Shown};
 use crate::raft_view::RaftView;
 use crate::state::{ClusterState, Command, Failover, NodeState};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use moves::BALANCE_PER_S;
 use std::collections::{BTreeMap, BTreeSet};
 use time::ClusterTime;

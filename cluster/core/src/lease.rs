@@ -10,7 +10,7 @@ use crate::duties::Duties;
 use crate::planted;
 use crate::profile::{Profile, Shown};
 use crate::raft_view::RaftView;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,7 +114,7 @@ pub struct Grant {
     /// Cluster time in Unix milliseconds at the answer.
     pub cluster_now_ms: i64,
     pub refused: String,
-    /// The lowest [`elpis_watch::LEVEL`] of the members that this leader has heard.
+    /// The lowest [`elpis_node_api::LEVEL`] of the members that this leader has heard.
     #[serde(default)]
     pub level: u16,
 }

@@ -8,7 +8,7 @@ mod probers;
 pub use probers::Probing;
 
 use crate::state::{ClusterState, Command, NodeState, Shard};
-use elpis_watch::{ADDRESS_JOB, NodeId};
+use elpis_node_api::{ADDRESS_JOB, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Load of a shard without checks: so that empty shards are spread by count.

@@ -33,7 +33,7 @@ pub mod margins;
 
 use crate::planted;
 use crate::timings::Timings;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -26,7 +26,7 @@ pub use shards::{Shard, Shards};
 use crate::database::Group;
 use crate::profile::Agreed;
 use crate::update::Rollout;
-use elpis_watch::{Database, Job, Map, Move, NodeId, Owner};
+use elpis_node_api::{Database, Job, Map, Move, NodeId, Owner};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -238,7 +238,7 @@ impl ClusterState {
             nodes: self
                 .members()
                 .map(|(id, node)| {
-                    let seen = elpis_watch::Node {
+                    let seen = elpis_node_api::Node {
                         name: node.name.clone(),
                         session: node.session,
                         live: node.live(),

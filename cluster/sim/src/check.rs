@@ -5,7 +5,7 @@ use crate::node;
 use crate::rt::virtual_ms;
 use crate::world::{HOSTS, World};
 use elpis_cluster::state::{ClusterState, Command};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use openraft::EntryPayload;
 use openraft::type_config::alias::EntryOf;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -5,7 +5,7 @@
 
 use crate::rt::{place, sleep_us, spawn_at, virtual_ms};
 use crate::world::world;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 

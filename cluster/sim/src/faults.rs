@@ -7,7 +7,7 @@ use crate::server::Server;
 use crate::world::world;
 use crate::{Group, leader};
 use elpis_cluster::state::Command;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 
 /// Runs faults until this virtual time.
 pub(crate) async fn run(group: &Group, until_ms: u64) {

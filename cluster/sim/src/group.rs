@@ -11,7 +11,7 @@ mod faults;
 use crate::mariadb::Servers;
 use crate::world::Rng;
 use elpis_cluster::database::{Action, Entry, Group, Local, Memory, Order, Planner, Report as Told, Room};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
 const NODES: usize = 3;

@@ -18,7 +18,7 @@ use elpis_cluster::raft_node::{Elected, RaftView, raft_config, raft_view_of};
 use elpis_cluster::state::{ClusterState, Command};
 use elpis_cluster::state_machine::StateMachine;
 use elpis_cluster::types::Proposal;
-use elpis_watch::{Lease, NodeId};
+use elpis_node_api::{Lease, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ClientWriteResponse;
 use openraft::storage::RaftLogStorage;

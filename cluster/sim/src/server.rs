@@ -6,7 +6,7 @@ use crate::node::host;
 use crate::rt::{place, sleep_ms, sleep_us, spawn_at, virtual_ms};
 use crate::world::{HOSTS, world};
 use elpis_cluster::state::ClusterState;
-use elpis_watch::{Gate, Lease, NodeId, SHARDS};
+use elpis_node_api::{Gate, Lease, NodeId, SHARDS};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use crate::check::Check;
 use crate::db::Db;
 use crate::rt::{virtual_ms, virtual_ns};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::task::Waker;

@@ -11,7 +11,7 @@ use crate::database::Group;
 use crate::duties::Duties;
 use crate::key::ClusterKey;
 use crate::state::{ClusterState, Command, MANAGED, NodeState, Secret};
-use elpis_watch::{Database, NodeId, Role};
+use elpis_node_api::{Database, NodeId, Role};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

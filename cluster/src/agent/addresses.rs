@@ -6,7 +6,7 @@ use super::member::Member;
 use super::messages::{MOVED, Moved, VERSION};
 use crate::raft_node::Config;
 use crate::state::{Command, Node};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

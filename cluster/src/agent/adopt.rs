@@ -7,7 +7,7 @@ use super::{Agent, orders, status};
 use crate::bootstrap;
 use crate::database::{Entry, Group, Seen, Wait, may_adopt};
 use crate::state::{ClusterState, Command};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

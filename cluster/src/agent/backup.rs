@@ -4,7 +4,7 @@
 use super::outside::Outside;
 use super::sock::No;
 use super::{Agent, locked};
-use elpis_watch::{BackupOrder, BackupState};
+use elpis_node_api::{BackupOrder, BackupState};
 use hyper::StatusCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -9,7 +9,7 @@ use super::outside::Outside;
 use super::{Agent, accounts, locked};
 use crate::database::{Applied, Disks, Order, Report};
 use crate::state::{ClusterState, NodeState, Secret};
-use elpis_watch::{ADDRESS_JOB, DatabaseKind, NodeId, Role, Traffic, TrafficDone};
+use elpis_node_api::{ADDRESS_JOB, DatabaseKind, NodeId, Role, Traffic, TrafficDone};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::discriminant;

@@ -6,7 +6,7 @@ use super::sock::No;
 use super::{Agent, audit, status};
 use crate::database::{Entry, Room};
 use crate::state::{ClusterState, Command, history};
-use elpis_watch::{DatabaseKind, NodeId};
+use elpis_node_api::{DatabaseKind, NodeId};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 

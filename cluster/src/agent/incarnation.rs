@@ -1,7 +1,7 @@
 //! The incarnation counters: one a role, on disk, synced before a number is handed out, so that no two processes of a
 //! role ever write under the same one.
 
-use elpis_watch::Role;
+use elpis_node_api::Role;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -17,7 +17,7 @@ use crate::raft_node::NodeError;
 use crate::state::{Command, Failover};
 use crate::types::{boot_ms, unix_ms};
 use crate::update::{Order, Planner, Seen};
-use elpis_watch::{Both, DatabaseKind, NodeId, ServiceHealth};
+use elpis_node_api::{Both, DatabaseKind, NodeId, ServiceHealth};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, Weak};

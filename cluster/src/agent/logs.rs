@@ -7,8 +7,8 @@ use super::sock::No;
 use super::{Agent, locked};
 use crate::bootstrap;
 use crate::types::boot_ms;
-use elpis_watch::Role;
-use elpis_watch::log::{self, LONGEST_S, LogOrder};
+use elpis_node_api::Role;
+use elpis_node_api::log::{self, LONGEST_S, LogOrder};
 use hyper::StatusCode;
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@ use crate::network::NetError;
 use crate::raft_node::NodeError;
 use crate::state::ClusterState;
 use crate::types::boot_ms;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -10,8 +10,8 @@ use crate::raft_node::{RaftNode, RaftView};
 use crate::state::ClusterState;
 use crate::types::{boot_ms, unix_ms};
 use bytes::Bytes;
-use elpis_watch::log::LogOrder;
-use elpis_watch::{Both, DatabaseKind, Lease, NodeId, Role, Traffic, VERSION};
+use elpis_node_api::log::LogOrder;
+use elpis_node_api::{Both, DatabaseKind, Lease, NodeId, Role, Traffic, VERSION};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -261,7 +261,8 @@ impl Member {
         traffic: Both<Option<Traffic>>,
     ) -> Bytes {
         let Both { main: traffic, history: history_traffic } = traffic;
-        let frame = elpis_watch::Frame { version: VERSION, lease, map: None, log, traffic, history_traffic };
+        let frame =
+            elpis_node_api::Frame { version: VERSION, lease, map: None, log, traffic, history_traffic };
         let mut line = serde_json::to_vec(&frame).unwrap_or_default();
         if let Some(map) = map {
             line.pop();
@@ -314,13 +315,13 @@ mod tests {
             (shard.owner, shard.epoch, shard.named) = (9_999_999, 9_999_999, 9_999_999 + number);
             shard.to = Some(9_999_998);
         }
-        let prober = elpis_watch::Owner { node: 9_999_997, epoch: 9_999_999 };
+        let prober = elpis_node_api::Owner { node: 9_999_997, epoch: 9_999_999 };
         state.roles.probers = (0..4096).map(|shard| (shard, prober)).collect();
         let map = state.map();
         let line =
             Member::line(Lease::default(), Some(&serde_json::to_vec(&map).unwrap()), None, Both::default());
         assert!(line.len() < 1 << 20, "{} bytes", line.len());
-        let frame: elpis_watch::Frame = serde_json::from_slice(&line).unwrap();
+        let frame: elpis_node_api::Frame = serde_json::from_slice(&line).unwrap();
         assert_eq!(frame.map, Some(map));
     }
 }

@@ -8,7 +8,7 @@ use crate::lease::{Grant, Renewal};
 use crate::profile::Shown;
 use crate::profile::margins::Margins;
 use crate::update;
-use elpis_watch::{NodeId, ServiceHealth};
+use elpis_node_api::{NodeId, ServiceHealth};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

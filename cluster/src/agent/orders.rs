@@ -6,7 +6,7 @@ use super::{Agent, accounts, audit, database, history, status};
 use crate::bootstrap;
 use crate::database::{Entry, Room};
 use crate::state::{Command, MANAGED, Secret};
-use elpis_watch::{NodeId, Role};
+use elpis_node_api::{NodeId, Role};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use super::{Agent, AgentError, status};
 use crate::bootstrap;
 use crate::database::Seen;
 use crate::recovery::Recovery;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,7 +7,7 @@ use super::incarnation::Incarnations;
 use super::messages::{MAX_LOADS, MAX_RELEASED};
 use super::process::Process;
 use crate::duties::Duties;
-use elpis_watch::{Duty, Heartbeat, Hello, Released, Role, SHARDS, ServiceHealth, ServiceMetrics};
+use elpis_node_api::{Duty, Heartbeat, Hello, Released, Role, SHARDS, ServiceHealth, ServiceMetrics};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A process silent for so long is killed.
@@ -336,7 +336,7 @@ impl Registry {
             no_judge: !self.seats.contains_key(&Role::DataServer),
             cannot_judge: self.trouble(|duty| duty.bears_shards, now),
             cannot_probe: if prober { self.trouble(|duty| duty.probes, now) } else { none() },
-            level: elpis_watch::LEVEL,
+            level: elpis_node_api::LEVEL,
         }
     }
 

@@ -8,7 +8,7 @@ use crate::profile::margins::What;
 use crate::raft_node::RaftView;
 use crate::state::MAX_NODES;
 use crate::types::{boot_ms, monotonic_ms, unix_ms};
-use elpis_watch::{Role, status};
+use elpis_node_api::{Role, status};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;

@@ -6,7 +6,7 @@ use super::sock::No;
 use super::{Agent, audit, orders, status};
 use crate::bootstrap;
 use crate::state::{ClusterState, Command, roles::Change};
-use elpis_watch::{Chosen, NodeId, Role};
+use elpis_node_api::{Chosen, NodeId, Role};
 use hyper::StatusCode;
 use serde::Deserialize;
 

@@ -22,7 +22,7 @@ use crate::beacon::WaitingLine;
 use crate::raft_node::RaftView;
 use crate::state::{ClusterState, NodeState};
 use crate::types::boot_ms;
-use elpis_watch::{ADDRESS_JOB, NodeId, SHARDS, ServiceHealth};
+use elpis_node_api::{ADDRESS_JOB, NodeId, SHARDS, ServiceHealth};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;

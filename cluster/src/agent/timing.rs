@@ -11,7 +11,7 @@ use crate::profile::{Agreed, Change, Kept, Profile, Shown};
 use crate::state::{ClusterState, Command};
 use crate::tls;
 use crate::types::monotonic_ms;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use hyper::StatusCode;
 use rustls::pki_types::ServerName;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use super::Agent;
 use super::member::Member;
 use super::sock::No;
 use crate::key::ClusterKey;
-use elpis_watch::durable::write_whole;
+use elpis_node_api::durable::write_whole;
 use hyper::StatusCode;
 use std::io::{Error, ErrorKind, Result as IoResult};
 use std::path::Path;

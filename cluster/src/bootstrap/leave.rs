@@ -3,7 +3,7 @@
 use super::JoinError;
 use crate::raft_node::{MemberChange, RaftNode, RaftView};
 use crate::state::{ClusterState, Command, NodeState};
-use elpis_watch::Role;
+use elpis_node_api::Role;
 
 /// The member of this name or id; names win.
 #[must_use]

@@ -54,7 +54,7 @@ pub(super) struct Request {
     /// Its program knows roles, as entries of the log.
     #[serde(default)]
     pub(super) roles: bool,
-    /// [`elpis_watch::LEVEL`] of its program.
+    /// [`elpis_node_api::LEVEL`] of its program.
     #[serde(default)]
     pub(super) level: u16,
 }
@@ -75,7 +75,7 @@ impl Request {
             reasons,
             profiles: true,
             roles: true,
-            level: elpis_watch::LEVEL,
+            level: elpis_node_api::LEVEL,
         })
     }
 }

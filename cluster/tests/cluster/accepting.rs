@@ -8,7 +8,7 @@ use elpis_cluster::agent::accounts::Admin;
 use elpis_cluster::agent::waiting::Newcomer;
 use elpis_cluster::identity::Identity;
 use elpis_cluster::{tls, words};
-use elpis_watch::{Method, SHARDS};
+use elpis_node_api::{Method, SHARDS};
 use futures_util::future::BoxFuture;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};

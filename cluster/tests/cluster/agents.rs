@@ -4,7 +4,7 @@ use crate::nodes::config;
 use elpis_cluster::agent::accounts::Maker;
 use elpis_cluster::agent::update::Machine;
 use elpis_cluster::agent::{AgentConfig, AgentError, Status, run};
-use elpis_watch::{Method, Role, SHARDS, request};
+use elpis_node_api::{Method, Role, SHARDS, request};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

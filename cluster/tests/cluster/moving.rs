@@ -3,7 +3,7 @@
 use crate::agents;
 use agents::{Node, joined, three};
 use elpis_cluster::agent::addresses::Cards;
-use elpis_watch::SHARDS;
+use elpis_node_api::SHARDS;
 use std::net::{IpAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 
@@ -35,7 +35,7 @@ async fn nodes_that_have_moved_work_on_under_their_new_addresses() {
             status.await;
         }
         // Newcomers are sent where a member is now.
-        let words = nodes[0].ask(elpis_watch::Method::POST, "/v1/cluster/add-node", serde_json::json!({}));
+        let words = nodes[0].ask(elpis_node_api::Method::POST, "/v1/cluster/add-node", serde_json::json!({}));
         assert_eq!(words.await.unwrap()["address"], wanted[0]);
     }
     for node in nodes.into_iter().flatten() {

@@ -2,7 +2,7 @@
 
 use crate::agents::{Node, joined};
 use elpis_cluster::agent::Status;
-use elpis_watch::{Link, Method, Role, SHARDS};
+use elpis_node_api::{Link, Method, Role, SHARDS};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use tokio::task::JoinHandle;

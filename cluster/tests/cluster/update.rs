@@ -8,7 +8,7 @@ use elpis_cluster::agent::Status;
 use elpis_cluster::agent::accounts::Maker;
 use elpis_cluster::agent::update::{Look, Machine};
 use elpis_cluster::update::Act;
-use elpis_watch::{Method, upload};
+use elpis_node_api::{Method, upload};
 use http_body_util::Full;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -132,7 +132,9 @@ async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
     assert!(refused.contains("the image is not taken: it is not signed"), "{refused}");
     let start = |node: &Node, body: Value| {
         let socket = node.socket();
-        async move { elpis_watch::request::<Value>(&socket, Method::POST, "/v1/update/start", Some(&body)).await }
+        async move {
+            elpis_node_api::request::<Value>(&socket, Method::POST, "/v1/update/start", Some(&body)).await
+        }
     };
     let refused = start(&nodes[1], json!({})).await.unwrap_err().to_string();
     assert!(refused.contains("no node has an image"), "{refused}");

@@ -28,8 +28,8 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use elpis_monitor::channel::public_part;
 use elpis_monitor::{Right, Role};
+use elpis_node_api::{LinkError, Method};
 use elpis_store::{Applied, By, Command, Delivery, Ordered, Store, Way};
-use elpis_watch::{LinkError, Method};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -206,7 +206,7 @@ impl Caller {
 
 /// Asks the node agent.
 pub(crate) async fn ask(app: &App, path: &str, body: &Value) -> Result<Value, Refused> {
-    let asked = elpis_watch::request::<Value>(&app.node.socket, Method::POST, path, Some(body));
+    let asked = elpis_node_api::request::<Value>(&app.node.socket, Method::POST, path, Some(body));
     let done = tokio::time::timeout(PATIENCE, asked).await;
     let done = done
         .map_err(|_| Refused::unavailable("The node agent does not answer; look at the cluster's page."))?;

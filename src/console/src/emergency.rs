@@ -11,7 +11,7 @@ use crate::refusal::Refused;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use elpis_watch::durable;
+use elpis_node_api::durable;
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

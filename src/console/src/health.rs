@@ -6,8 +6,8 @@ use crate::refusal::Refused;
 use crate::status::Status;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use elpis_node_api::{SELF_MONITORING_LEVEL, boottime_ms};
 use elpis_store::SelfMonitoringState;
-use elpis_watch::{SELF_MONITORING_LEVEL, boottime_ms};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 

@@ -50,8 +50,8 @@ pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
 use access::{secrets, sign_in};
 use app::App;
 use elpis_monitor::Role as Rights;
+use elpis_node_api::LinkError;
 use elpis_tls::{Shown, given};
-use elpis_watch::LinkError;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

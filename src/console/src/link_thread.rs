@@ -2,7 +2,7 @@
 //! heartbeat still stops when the console's main loop stops reporting progress.
 
 use crate::ConsoleError;
-use elpis_watch::{Link, Role};
+use elpis_node_api::{Link, Role};
 use std::path::PathBuf;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -123,7 +123,7 @@ async fn give(
 
 /// `GET /api/v1/cluster`: as the node agent says it.
 pub(crate) async fn status(_: Caller, State(app): State<Arc<App>>) -> Answer {
-    let status = elpis_watch::request::<Value>(&app.node.socket, Method::GET, "/v1/status", None::<&()>);
+    let status = elpis_node_api::request::<Value>(&app.node.socket, Method::GET, "/v1/status", None::<&()>);
     Ok(Json(status.await.map_err(refusal)?).into_response())
 }
 

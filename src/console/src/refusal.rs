@@ -4,8 +4,8 @@ use crate::again::Passing;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use elpis_node_api::{LinkError, Refusal, VERSION};
 use elpis_store::StoreError;
-use elpis_watch::{LinkError, Refusal, VERSION};
 
 /// A status and a sentence: what happened, why, what to do now.
 #[derive(Debug)]

@@ -248,7 +248,7 @@ async fn metrics(State(app): State<Arc<App>>) -> Response {
 
 /// With the node agent's: who collects from elsewhere gets to the console alone.
 async fn all_metrics(State(app): State<Arc<App>>) -> Response {
-    let node = elpis_watch::request_text(&app.node.socket, "/metrics").await;
+    let node = elpis_node_api::request_text(&app.node.socket, "/metrics").await;
     let node = node.inspect_err(|error| tracing::debug!(%error, "the node agent tells no figures"));
     let answers = u8::from(node.is_ok());
     let text = format!(

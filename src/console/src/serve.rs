@@ -4,8 +4,8 @@ use crate::access::Who;
 use axum::body::Body;
 use axum::{Extension, Router};
 use elpis_monitor::Role;
+use elpis_node_api::{Link, Map};
 use elpis_regex::Budget;
-use elpis_watch::{Link, Map};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -120,7 +120,7 @@ pub(crate) async fn tls_by_role(
 
 /// Whether this node has a console by order.
 pub(crate) fn has_role(link: &Link, map: &Map) -> bool {
-    map.has_role(link.welcome().node, elpis_watch::Role::Console)
+    map.has_role(link.welcome().node, elpis_node_api::Role::Console)
 }
 
 /// Serves TLS until told to stop.

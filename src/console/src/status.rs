@@ -1,6 +1,6 @@
 //! What the node agent says of the cluster; works without the database.
 
-use elpis_watch::{LinkError, Method};
+use elpis_node_api::{LinkError, Method};
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -295,7 +295,7 @@ impl NodeStatus {
         {
             return Ok(status.clone());
         }
-        let asked = elpis_watch::request(&self.socket, Method::GET, "/v1/status", None::<&()>);
+        let asked = elpis_node_api::request(&self.socket, Method::GET, "/v1/status", None::<&()>);
         let status = tokio::time::timeout(PATIENCE, asked)
             .await
             .map_err(|_| LinkError::Timeout { what: "its status".into(), seconds: PATIENCE.as_secs() })?;

@@ -40,7 +40,7 @@ pub(crate) struct Plan {
 }
 
 async fn send(caller: &Caller, app: &App, body: Body) -> Result<Value, Refused> {
-    let done = elpis_watch::upload::<Value, _>(&app.node.socket, "/v1/update/image", body, UPLOAD).await;
+    let done = elpis_node_api::upload::<Value, _>(&app.node.socket, "/v1/update/image", body, UPLOAD).await;
     let done = done.map_err(refusal)?;
     caller.note(app, &format!("image of version {}", done["version"].as_str().unwrap_or("?"))).await?;
     Ok(done)

@@ -4,7 +4,7 @@
 use crate::folder::{Folder, as_user, finished, gate_folder, modest, user_name};
 use crate::{Config, Error, disk};
 use elpis_cluster::database::Room;
-use elpis_watch::{DatabaseKind, NodeId};
+use elpis_node_api::{DatabaseKind, NodeId};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use crate::Error;
 use crate::folder::Folder;
 use elpis_cluster::agent::database::Events;
 use elpis_cluster::database::{Disk, Disks, Logs, Reserve, Room, reserve, reserve_bytes};
-use elpis_watch::DatabaseKind;
+use elpis_node_api::DatabaseKind;
 use nix::fcntl::posix_fallocate;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};

@@ -1,7 +1,7 @@
 //! Where MariaDB's files lie, its settings, and a first copy from nothing.
 
 use crate::{Config, Error};
-use elpis_watch::DatabaseKind;
+use elpis_node_api::DatabaseKind;
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -159,7 +159,7 @@ impl Folder {
             fs::rename(&data, &old).map_err(failed)?;
         }
         fs::rename(new, &data).map_err(failed)?;
-        elpis_watch::durable::sync_folder_of(&data).map_err(failed)?;
+        elpis_node_api::durable::sync_folder_of(&data).map_err(failed)?;
         let _ = fs::remove_dir_all(&old);
         Ok(())
     }

@@ -22,7 +22,7 @@ use crate::folder::{make_own, socket};
 use elpis_cluster::identity::{Identity, IdentityError};
 use elpis_cluster::state::MANAGED;
 use elpis_cluster::tls;
-use elpis_watch::{Both, DatabaseKind, Gate, Link, Map, NodeId};
+use elpis_node_api::{Both, DatabaseKind, Gate, Link, Map, NodeId};
 use relay::{Serving, relay};
 use rustls::pki_types::ServerName;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -31,7 +31,7 @@ mod verify;
 pub use folder::{program, user_name};
 pub use supervisor::run;
 
-use elpis_watch::DatabaseKind;
+use elpis_node_api::DatabaseKind;
 use std::path::PathBuf;
 
 /// What a supervisor is started with.

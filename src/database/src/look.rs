@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::sql::{REPLICA, SERVER, STUCK, Sql, WAITING, sequence, text};
 use elpis_cluster::database::Local;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 
 /// 1236: the source does not have our position, or an earlier one than ours is its last.
 const DIVERGED: &str = "1236";

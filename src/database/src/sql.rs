@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::folder::user_name;
 use elpis_cluster::agent::database::Login;
-use elpis_watch::{DatabaseKind, NodeId};
+use elpis_node_api::{DatabaseKind, NodeId};
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlDatabaseError, MySqlRow};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor, Row, SqlSafeStr};
 use std::path::PathBuf;

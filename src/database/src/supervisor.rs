@@ -21,7 +21,7 @@ use crate::sql::{Sql, schema};
 use crate::{Config, Error};
 use elpis_cluster::agent::database::{Context, Events, GateOrders, Login, Task, Told, Wires};
 use elpis_cluster::database::{Action, Local, Memory, Order, Report, Room, supervise};
-use elpis_watch::{DatabaseKind, NodeId, Traffic};
+use elpis_node_api::{DatabaseKind, NodeId, Traffic};
 use probing::Probe;
 use purging::Purging;
 use settling::Settling;

@@ -1,8 +1,8 @@
 //! Puts the node agent, which decides on database accounts, and the store, which has the SQL for them, together.
 
 use elpis_cluster::agent::accounts::{self, Admin, Maker, Order};
+use elpis_node_api::Role;
 use elpis_store::{AccessRole, Account, Endpoint, Secret, complete_access, provide_access};
-use elpis_watch::Role;
 
 /// What the node agent carries its orders out with.
 pub(crate) fn maker() -> Maker {
@@ -49,7 +49,7 @@ fn role(role: Role) -> Option<AccessRole> {
 
 #[cfg(test)]
 mod tests {
-    use elpis_watch::Role;
+    use elpis_node_api::Role;
 
     #[test]
     fn every_role_that_uses_the_database_has_its_privileges() {

@@ -29,7 +29,7 @@ use elpis_appliance::identity::Identity;
 use elpis_appliance::keys::network_of;
 use elpis_appliance::view::{Facts, Level, headline, is_kept};
 use elpis_cluster::agent::Status;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -327,7 +327,7 @@ fn facts() -> Facts {
         version: update::version().unwrap_or_else(|_| env!("CARGO_PKG_VERSION").to_owned()),
         name,
         // systemd is asked only when it takes long.
-        failed: if address.is_none() && elpis_watch::boottime_ms() > LONG_MS {
+        failed: if address.is_none() && elpis_node_api::boottime_ms() > LONG_MS {
             tools::failed_unit()
         } else {
             None

@@ -4,7 +4,7 @@ use crate::cli::Scope;
 use crate::dev::layout::Layout;
 use crate::dev::process::{self, Condition};
 use anyhow::{Context, Result, bail, ensure};
-use elpis_watch::{LinkError, Method};
+use elpis_node_api::{LinkError, Method};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -177,8 +177,8 @@ impl Cluster {
             let limit = if is_quick { QUESTION } else { config.map_or(ORDER, |_| APPLY_CONFIG) };
             let asked = async {
                 match config {
-                    Some(config) => elpis_watch::long_post::<Value>(&socket, path, config, limit).await,
-                    None => elpis_watch::request::<Value>(&socket, method.clone(), path, body).await,
+                    Some(config) => elpis_node_api::long_post::<Value>(&socket, path, config, limit).await,
+                    None => elpis_node_api::request::<Value>(&socket, method.clone(), path, body).await,
                 }
             };
             let failure = match tokio::time::timeout(limit, asked).await {

@@ -1,7 +1,7 @@
 //! The log of a process: lines on standard error, more or fewer of them while an operator wants that.
 
 use crate::escape;
-use elpis_watch::log::{LogOrder, wanted};
+use elpis_node_api::log::{LogOrder, wanted};
 use std::io::{IsTerminal, Write};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;

@@ -8,23 +8,23 @@ use crate::cli::{
     NetworkServerOptions, NodeDaemon, Profile, RunCommandOptions, TentacleServerOptions, WorkerOptions,
 };
 use anyhow::{Context, Result};
-use elpis_addresses::AddressError;
 use elpis_appliance::answers::LogServer;
 use elpis_cluster::agent::addresses::Cards;
 use elpis_cluster::agent::database::Hand;
 use elpis_cluster::agent::{self, AgentConfig};
 use elpis_cluster::{profile, raft_node};
-use elpis_commands::{Rules, Runner};
+use elpis_command_runner::{Rules, Runner};
 use elpis_console::{ConsoleConfig, ConsoleError};
+use elpis_data_server::Ended;
+use elpis_data_server::data::{self, DataConfig};
 use elpis_database::Config;
 use elpis_database::gate::{self, GateConfig};
 use elpis_monitor::Shard;
-use elpis_servers::Ended;
-use elpis_servers::data::{self, DataConfig};
+use elpis_node_api::{Link, LinkError, Role};
 use elpis_sources::network::{self, NetworkConfig};
 use elpis_tentacle::server::{self as tentacle, AgentTls, ServerConfig};
 use elpis_tls::given::AGENTS_PASSWORD;
-use elpis_watch::{Link, LinkError, Role};
+use elpis_vip::AddressError;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -147,7 +147,7 @@ pub(crate) fn db_gate(options: DbGateOptions) -> ExitCode {
 }
 
 pub(crate) fn address_keeper(options: AddressKeeperOptions) -> ExitCode {
-    serve(async move |stop| match elpis_addresses::run(&options.socket, stop).await {
+    serve(async move |stop| match elpis_vip::run(&options.socket, stop).await {
         // By its own type, so that the exit code is right.
         Err(AddressError::Link(error)) => Err(error.into()),
         done => Ok(done?),
@@ -176,7 +176,7 @@ pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
         let users = options.users.iter().map(user).collect::<Result<_>>()?;
         let limit = Duration::from_secs(options.limit.into());
         let stream = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
-        Ok(elpis_commands::serve(stream, &Rules { folder: options.folder, users, limit })?)
+        Ok(elpis_command_runner::serve(stream, &Rules { folder: options.folder, users, limit })?)
     };
     match done() {
         Ok(()) => ExitCode::SUCCESS,
@@ -189,9 +189,9 @@ pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
 
 pub(crate) fn log_forwarder(options: LogForwarderOptions) -> ExitCode {
     let LogServer { host, port, sha256 } = options.to;
-    let server = elpis_logs::Server { host, port, sha256 };
-    let config = elpis_logs::Config::new(server, options.data, options.trouble);
-    serve(async move |stop| Ok(elpis_logs::run(config, stop).await?))
+    let server = elpis_log_forwarder::Server { host, port, sha256 };
+    let config = elpis_log_forwarder::Config::new(server, options.data, options.trouble);
+    serve(async move |stop| Ok(elpis_log_forwarder::run(config, stop).await?))
 }
 
 pub(crate) fn data_server(options: DataServerOptions) -> ExitCode {
@@ -247,8 +247,8 @@ pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
         let keys = options.keys.as_ref().unwrap_or(data);
         let mut config = ServerConfig::new(options.listen, data.join("spool"), keys.join("node.key"));
         config.spool_listen = Some(options.spool_listen);
-        config.judge = Some(elpis_readings::socket_beside(&options.place.socket));
-        config.relay = Some(elpis_readings::relay_beside(&options.place.socket));
+        config.judge = Some(elpis_source_api::socket_beside(&options.place.socket));
+        config.relay = Some(elpis_source_api::relay_beside(&options.place.socket));
         config.plain_from.extend(options.plain_from);
         config.password = agents_password(data, options.password_file.as_deref())?;
         config.password_file =

@@ -12,7 +12,7 @@ pub(crate) async fn tell() -> Infallible {
     let patience = watchdog_enabled().ok().filter(|us| *us > 0).map(Duration::from_micros);
     // Two of three may be late.
     let mut ticks = patience.map(|patience| tokio::time::interval(patience / 3));
-    let mut said = elpis_watch::status::said();
+    let mut said = elpis_node_api::status::said();
     // What was said before counts too.
     said.mark_changed();
     send(STATE_READY, "1".to_owned()).await;

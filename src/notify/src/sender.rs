@@ -9,7 +9,7 @@ use crate::channels::webhook::WebhookTransport;
 use crate::engine::{BootCounter, EngineCache};
 use crate::transport::Guarded;
 use crate::{Transport, http};
-use elpis_commands::Runner;
+use elpis_command_runner::Runner;
 use elpis_monitor::alert::Form;
 use elpis_monitor::channel::{Target, parse_url};
 use elpis_tls::outbound::{Outbound, OutboundSettings};

@@ -8,7 +8,7 @@ mod engine;
 mod judges;
 pub mod planner;
 
-use elpis_watch::{Link, LinkError, Role};
+use elpis_node_api::{Link, LinkError, Role};
 use engine::Engine;
 use std::path::PathBuf;
 use tokio_util::sync::CancellationToken;

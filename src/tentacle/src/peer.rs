@@ -2,7 +2,7 @@
 
 use crate::spool::{EntryId, Header, Intake, LARGE, SpoolError, Stored};
 use crate::tls::NodeKey;
-use elpis_watch::{Node, NodeId};
+use elpis_node_api::{Node, NodeId};
 use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -18,8 +18,8 @@ use crate::spool::{Intake, Limits, Spool, SpoolError};
 use crate::tls::NodeKey;
 use away::{Notices, TurnedAway};
 use copies::Copies;
+use elpis_node_api::{Map, NodeId, Progress};
 use elpis_tls::{Shown, TlsError};
-use elpis_watch::{Map, NodeId, Progress};
 use holder::Holder;
 use std::fmt;
 use std::io;
@@ -45,7 +45,7 @@ const PEER_IDLE: Duration = Duration::from_secs(120);
 /// Connections from other nodes at once.
 const PEER_CONNECTIONS: usize = 2_048;
 
-/// What the server knows of its cluster: from the watch stream (`Link` of elpis-watch).
+/// What the server knows of its cluster: from the watch stream (`Link` of elpis-node-api).
 #[derive(Clone)]
 pub struct Cluster {
     /// This node.

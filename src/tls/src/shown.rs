@@ -2,7 +2,7 @@
 
 use crate::given::{self, Facts, GIVEN, Pair};
 use crate::{TlsError, crypto, file_error};
-use elpis_watch::durable::{remove, write_whole};
+use elpis_node_api::durable::{remove, write_whole};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};

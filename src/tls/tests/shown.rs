@@ -96,5 +96,5 @@ async fn what_is_given_is_shown_until_it_is_gone_and_nothing_broken_ever_is() {
 
 /// As the console does.
 fn write(path: &Path, body: &[u8]) {
-    elpis_watch::durable::write_whole(path, body, 0o640).unwrap();
+    elpis_node_api::durable::write_whole(path, body, 0o640).unwrap();
 }

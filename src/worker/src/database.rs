@@ -1,8 +1,8 @@
 //! The way to the database: follows the map from one primary to the next.
 
 use crate::trouble::Trouble;
+use elpis_node_api::Link;
 use elpis_store::{Endpoint, Secret, Store, StoreError};
-use elpis_watch::Link;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -68,7 +68,7 @@ async fn reach(
     }
 }
 
-fn endpoint(database: &elpis_watch::Database) -> Endpoint {
+fn endpoint(database: &elpis_node_api::Database) -> Endpoint {
     Endpoint {
         epoch: database.epoch,
         url: database.url.clone(),

@@ -3,8 +3,8 @@
 use crate::next::{Next, next};
 use crate::trouble::Trouble;
 use crate::{Job, Run};
+use elpis_node_api::Link;
 use elpis_store::{CommitError, Store, Writer};
-use elpis_watch::Link;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

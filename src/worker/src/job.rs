@@ -1,8 +1,8 @@
 //! What a job is.
 
 use crate::Schedule;
+use elpis_node_api::Link;
 use elpis_store::{Store, Writer};
-use elpis_watch::Link;
 use futures_util::future::BoxFuture;
 use std::error::Error;
 use std::time::Duration;

@@ -10,7 +10,7 @@ mod purge;
 mod self_monitoring;
 
 use crate::Job;
-use elpis_commands::Runner;
+use elpis_command_runner::Runner;
 use std::sync::Arc;
 
 /// What `elpis worker` runs. `runner`: who runs commands of alerts on this node; `None` = nobody.

@@ -24,8 +24,8 @@ pub use job::{Job, Needs, NodeContext, Outcome, Run};
 pub use next::Schedule;
 
 use database::Database;
+use elpis_node_api::{Link, LinkError, Role};
 use elpis_store::Writer;
-use elpis_watch::{Link, LinkError, Role};
 use holder::{Held, Holder};
 use std::collections::BTreeMap;
 use std::path::Path;

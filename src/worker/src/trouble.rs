@@ -1,6 +1,6 @@
 //! What keeps this node from doing its jobs. The leader gives them to another one when it lasts.
 
-use elpis_watch::Progress;
+use elpis_node_api::Progress;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 

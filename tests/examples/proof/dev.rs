@@ -1,7 +1,7 @@
 //! A development cluster in a scratch folder, driven by the program under test; it ends with the value.
 
 use anyhow::{Context, Result, bail, ensure};
-use elpis_watch::{LinkError, Method};
+use elpis_node_api::{LinkError, Method};
 use serde_json::Value;
 use sqlx::mysql::{MySqlConnectOptions, MySqlPool, MySqlPoolOptions};
 use std::collections::HashMap;
@@ -112,7 +112,7 @@ impl Dev {
                 continue;
             }
             let socket = self.dir().join(&node).join("run/node.sock");
-            let asked = elpis_watch::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
+            let asked = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
             if let Ok(Ok(status)) = timeout(QUESTION, asked).await {
                 return Ok(status);
             }
@@ -162,7 +162,7 @@ impl Dev {
             let begin = Instant::now();
             loop {
                 let path = "/api/v1/checks/bulk";
-                match elpis_watch::request::<Value>(&socket, Method::POST, path, Some(&body)).await {
+                match elpis_node_api::request::<Value>(&socket, Method::POST, path, Some(&body)).await {
                     Err(LinkError::Refused { status: 503, .. }) if begin.elapsed() < READY => {
                         sleep(LOOK).await;
                     }

@@ -6,7 +6,7 @@ use crate::report::{Report, percentile};
 use crate::sender::deliver;
 use crate::strike;
 use anyhow::{Context, Result, ensure};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use sqlx::mysql::{MySqlConnectOptions, MySqlPool};
 use sqlx::{AssertSqlSafe, ConnectOptions};
@@ -282,7 +282,7 @@ impl World {
             let path =
                 format!("/api/v1/modules/{module}/data?from={}&to={}", self.end - days * DAY_S, self.end);
             let begin = Instant::now();
-            let mut said = elpis_watch::request::<Value>(&socket, Method::GET, &path, None::<&()>).await?;
+            let mut said = elpis_node_api::request::<Value>(&socket, Method::GET, &path, None::<&()>).await?;
             took.push(begin.elapsed().as_secs_f64() * 1e3);
             ensure!(said["history_away"] == false, "{path}: the history database is away");
             points.push(said["points"].take());

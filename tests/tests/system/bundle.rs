@@ -4,7 +4,7 @@
 use crate::support::dev;
 use crate::support::web;
 use dev::Dev;
-use elpis_watch::{Frame, Hello, Method, Role, VERSION, Welcome};
+use elpis_node_api::{Frame, Hello, Method, Role, VERSION, Welcome};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -21,7 +21,7 @@ async fn account(socket: &Path, role: Role) -> String {
     let mut stand_in = Command::new("sleep").arg("60").spawn().unwrap();
     let hello = Hello { version: VERSION, role, pid: stand_in.id(), incarnation: None };
     let welcome: Welcome =
-        elpis_watch::request(socket, Method::POST, "/v1/hello", Some(&hello)).await.unwrap();
+        elpis_node_api::request(socket, Method::POST, "/v1/hello", Some(&hello)).await.unwrap();
     let mut stream = tokio::net::UnixStream::connect(socket).await.unwrap();
     let (role, incarnation) = (role.as_str(), welcome.incarnation);
     let ask = format!("GET /v1/watch?role={role}&incarnation={incarnation} HTTP/1.1\r\nhost: node\r\n\r\n");

@@ -3,7 +3,7 @@
 
 use crate::support::dev;
 use dev::Dev;
-use elpis_watch::Role;
+use elpis_node_api::Role;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;

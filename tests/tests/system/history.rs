@@ -3,7 +3,7 @@
 
 use crate::support::dev::{Dev, node};
 use crate::support::writers::server;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor};
@@ -36,7 +36,7 @@ async fn shown(dev: &Dev, node: &str, module: u64) -> Option<usize> {
     let socket = dev.dir().join(node).join("run/api.sock");
     let to = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() - 86_400;
     let path = format!("/api/v1/modules/{module}/history?limit={}&to={to}", SAMPLES * 2);
-    let asked = elpis_watch::request::<Value>(&socket, Method::GET, &path, None::<&()>);
+    let asked = elpis_node_api::request::<Value>(&socket, Method::GET, &path, None::<&()>);
     let rows = tokio::time::timeout(Duration::from_secs(10), asked).await.ok()?.ok()?;
     Some(rows.as_array()?.len())
 }

@@ -2,7 +2,7 @@
 
 use crate::support::dev;
 use crate::support::root;
-use elpis_watch::Role;
+use elpis_node_api::Role;
 use std::collections::BTreeSet;
 use std::process::Command;
 

@@ -3,7 +3,7 @@
 
 use crate::support::dev;
 use dev::{Dev, all_owned};
-use elpis_watch::Role;
+use elpis_node_api::Role;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ fn a_log_level_changes_while_all_runs_and_goes_back_by_itself() {
     dev.wait("it is as started", SOON, || log("n2", "tentacle-server").contains(BACK));
 
     // All of a node; nobody takes it back.
-    dev.run(&["node", "log-level", "n1", "info,elpis_watch=trace", "--for", "2s"]);
+    dev.run(&["node", "log-level", "n1", "info,elpis_node_api=trace", "--for", "2s"]);
     for process in processes() {
         dev.wait(process, SOON, || log("n1", process).contains(CHANGED));
         dev.wait(process, SOON, || log("n1", process).contains(BACK));

@@ -7,7 +7,7 @@ mod held;
 use crate::support::dev::Dev;
 use crate::support::root;
 use elpis_monitor::self_monitoring::AGENT_NAME;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -143,7 +143,7 @@ fn asked(dev: &Dev, gate: &str, sql: &str) -> String {
 fn answer(dev: &Dev, path: &str) -> Value {
     let socket = dev.dir().join("n1/run/api.sock");
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(elpis_watch::request::<Value>(&socket, Method::GET, path, None::<&()>)).unwrap()
+    runtime.block_on(elpis_node_api::request::<Value>(&socket, Method::GET, path, None::<&()>)).unwrap()
 }
 
 /// Fields of what it answers now.

@@ -1,7 +1,7 @@
 //! What the cluster has agreed on about the group.
 
 use crate::planted;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,7 +12,7 @@ use super::pace::Pace;
 use super::room::Room;
 use super::supervise::{Local, Memory};
 use crate::planted;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@
 //! and a few GiB of a small one are, too. A level is left at a somewhat higher mark than it is entered at, so that a disk
 //! that stands at a mark is said once.
 
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

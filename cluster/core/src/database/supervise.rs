@@ -3,7 +3,7 @@
 use super::plan::{Order, Reach};
 use super::room::Room;
 use crate::planted;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use super::group::Group;
 use super::plan::Report;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

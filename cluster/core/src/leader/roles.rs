@@ -4,7 +4,7 @@ use super::moves::LOADS_MS;
 use super::{Known, Leader, Now, UNFIT_MS};
 use crate::plan::{Knowledge, Probing};
 use crate::state::Command;
-use elpis_watch::{NodeId, Role};
+use elpis_node_api::{NodeId, Role};
 use std::collections::BTreeSet;
 
 impl Leader {

@@ -379,7 +379,7 @@ fn a_node_without_a_data_server_owns_only_what_nobody_else_can() {
         let roles = [role].into();
         Command::Roles(crate::state::roles::Change::Off { node, roles, bare: false })
     };
-    world.state.apply(5_000, &off(2, elpis_watch::Role::DataServer)).unwrap();
+    world.state.apply(5_000, &off(2, elpis_node_api::Role::DataServer)).unwrap();
     let done = world.run(3_000, &[2, 3, 4]);
     assert_eq!((world.state.owned(3), world.state.jobs["purge"].node), (4096, 3));
     assert!(done.iter().any(|command| format!("{command}").contains("complete")), "{done:?}");
@@ -391,7 +391,7 @@ fn a_node_without_a_data_server_owns_only_what_nobody_else_can() {
     );
     // Switched off it runs no checks from the next entry on, and is asked for no release.
     world.run(1_000, &[2, 3, 4]);
-    world.state.apply(6_000, &off(3, elpis_watch::Role::NetworkServer)).unwrap();
+    world.state.apply(6_000, &off(3, elpis_node_api::Role::NetworkServer)).unwrap();
     world.run(2_000, &[2, 3, 4]);
     assert_eq!((world.state.owned(3), world.state.probed(3)), (4096, 0));
 }

@@ -5,7 +5,7 @@
 use super::{Leader, Now};
 use crate::profile::{self, Shown};
 use crate::state::Command;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Between two nodes that start anew: the first has to vote again.

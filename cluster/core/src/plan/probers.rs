@@ -3,7 +3,7 @@
 use super::{Knowledge, even};
 use crate::state::ClusterState;
 use crate::state::roles::Change;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fullest prober has more than this share of the mean before it is relieved.

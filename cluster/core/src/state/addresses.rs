@@ -1,7 +1,7 @@
 //! Virtual addresses: each is held by one node, as a job.
 
 use super::{Applied, ClusterState, Node, Refused};
-use elpis_watch::ADDRESS_JOB;
+use elpis_node_api::ADDRESS_JOB;
 use std::net::Ipv4Addr;
 
 /// Most of them.

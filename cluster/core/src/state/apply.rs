@@ -8,7 +8,7 @@ use super::{
 };
 use crate::database::{self, Entry, Group};
 use crate::update::{self, Rollout};
-use elpis_watch::{Database, Job, NodeId};
+use elpis_node_api::{Database, Job, NodeId};
 
 type Outcome = Result<Applied, Refused>;
 

@@ -4,7 +4,7 @@ use crate::database::{self, Entry};
 use crate::profile::Change;
 use crate::state::{history, roles};
 use crate::update;
-use elpis_watch::{NodeId, Role};
+use elpis_node_api::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

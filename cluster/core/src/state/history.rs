@@ -1,11 +1,11 @@
 //! The history database where the nodes run it: a second group of servers, beside that of the main database.
 //!
 //! It is absent until an operator wants one. A member whose program does not know it could not read its entries: the first
-//! is written when all have shown that they do ([`elpis_watch::LEVEL`]).
+//! is written when all have shown that they do ([`elpis_node_api::LEVEL`]).
 
 use super::{Applied, ClusterState, Command, MANAGED, NodeState, Refused};
 use crate::database::{self, Entry, Group};
-use elpis_watch::{Database, DatabaseKind, NodeId};
+use elpis_node_api::{Database, DatabaseKind, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;

@@ -2,7 +2,7 @@
 
 use super::{ClusterState, Command, Hold, NodeState, Refused, Roles};
 use crate::database::{Entry, Group, Mode};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 
 /// Epochs, sessions and terms grow by so much: the lost majority may have raised them after this node heard of them last,
 /// and no number of theirs may come again.

@@ -6,7 +6,7 @@
 //! ([`crate::duties`]), and [`Roles::step`] says ever after that it was.
 
 use super::{Applied, ClusterState, Refused};
-use elpis_watch::{NodeId, Owner, Role};
+use elpis_node_api::{NodeId, Owner, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! The shards of the replicated state.
 
-use elpis_watch::{NodeId, SHARDS};
+use elpis_node_api::{NodeId, SHARDS};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::{Deref, DerefMut};

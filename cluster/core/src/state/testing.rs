@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc)] // for tests alone
 
 use super::{Applied, ClusterState, Command};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 
 /// The entry that admits node `nID`.
 pub fn admit(id: NodeId) -> Command {

@@ -3,7 +3,7 @@
 use super::rollout::{Entry, Image, Rollout, Step, Turn};
 use crate::database;
 use crate::state::{ClusterState, Command, Node};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

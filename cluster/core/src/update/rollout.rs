@@ -1,6 +1,6 @@
 //! What the cluster agrees on: which image, whose turn it is, and how far that node is. PURE.
 
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -7,7 +7,7 @@ use crate::agent::{Agent, locked};
 use crate::database::{Applied, Disks, Entry, Group, Moved, Order, Planner, Report, Wait, applied, waits};
 use crate::raft_node::RaftView;
 use crate::state::{ClusterState, Command, NodeState};
-use elpis_watch::{DatabaseKind, NodeId};
+use elpis_node_api::{DatabaseKind, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::sync::atomic::{AtomicBool, Ordering};

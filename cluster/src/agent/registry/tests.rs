@@ -1,5 +1,5 @@
 use super::*;
-use elpis_watch::VERSION;
+use elpis_node_api::VERSION;
 use std::process::{Child, Command};
 
 const ROLE: Role = Role::NetworkServer;
@@ -104,7 +104,7 @@ fn a_network_server_takes_no_shards_with_it() {
         table.hello(&hello(role, None), sleeper.process(), 0).unwrap();
         table.beat(role, &beat(1, ""), 1).unwrap();
     }
-    assert_eq!(table.duties(2), Duties { level: elpis_watch::LEVEL, ..Duties::default() });
+    assert_eq!(table.duties(2), Duties { level: elpis_node_api::LEVEL, ..Duties::default() });
     for (role, why, judge, probe) in [
         (ROLE, "no raw sockets", "", "network-server: no raw sockets"),
         (DATA, "disk", "data-server: disk", ""),

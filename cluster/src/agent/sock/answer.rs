@@ -4,7 +4,7 @@ use crate::agent::registry::Unwanted;
 use crate::bootstrap::JoinError;
 use crate::raft_node::NodeError;
 use bytes::Bytes;
-use elpis_watch::{Refusal, VERSION};
+use elpis_node_api::{Refusal, VERSION};
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::header::CONTENT_TYPE;
 use hyper::{Response, StatusCode};

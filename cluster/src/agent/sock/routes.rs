@@ -9,7 +9,7 @@ use crate::agent::{
     status, timing, update, waiting, worker_state,
 };
 use crate::types::boot_ms;
-use elpis_watch::{
+use elpis_node_api::{
     BackupOrder, Heartbeat, Hello, Released, Report, Role, TrafficDone, VERSION, Welcome, WorkerState,
 };
 use http_body_util::{BodyExt, Limited};

@@ -1,7 +1,7 @@
 //! What a peer may say on the socket, by the user that it runs as. PURE.
 
 use super::answer::No;
-use elpis_watch::Role;
+use elpis_node_api::Role;
 use hyper::{Method, StatusCode};
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use super::answer::{Body, No};
 use crate::agent::member::Member;
 use crate::agent::{Agent, locked};
 use bytes::Bytes;
-use elpis_watch::{Both, Role};
+use elpis_node_api::{Both, Role};
 use http_body_util::BodyExt;
 use hyper::Response;
 use hyper::body::Frame;

@@ -4,7 +4,7 @@ use super::super::messages::Knowledge;
 use super::super::{WaitLine, adopt};
 use crate::database::Moved;
 use crate::state::{ClusterState, MANAGED};
-use elpis_watch::{NodeId, Role};
+use elpis_node_api::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 
 /// A change of the database's primary; times in milliseconds since the master began it, `at` in Unix milliseconds.
@@ -74,7 +74,7 @@ pub struct Accounts {
 /// PURE: the database, and how many of its accounts are there.
 pub(super) fn database(
     state: &ClusterState,
-    named: &elpis_watch::Database,
+    named: &elpis_node_api::Database,
     known: Option<&Knowledge>,
 ) -> DatabaseLine {
     let made = state.members().filter(|(id, _)| state.accounts.get(id) == Some(&named.epoch)).count();

@@ -3,7 +3,7 @@
 use super::super::messages::Knowledge;
 use crate::database::{Disk, Disks, Room};
 use crate::state::ClusterState;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

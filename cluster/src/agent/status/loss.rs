@@ -8,7 +8,7 @@ use super::database::copy;
 use crate::duties::Duties;
 use crate::raft_node::RaftView;
 use crate::state::ClusterState;
-use elpis_watch::{NodeId, Role};
+use elpis_node_api::{NodeId, Role};
 
 /// PURE: how many nodes, whichever they are, may die now while the rest goes on working.
 pub(in crate::agent) fn can_lose(

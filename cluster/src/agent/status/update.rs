@@ -3,7 +3,7 @@
 use crate::agent::messages::Knowledge;
 use crate::state::ClusterState;
 use crate::update::{Rollout, Step};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// The last rollout of a newer version.

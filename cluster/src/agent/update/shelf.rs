@@ -220,7 +220,7 @@ async fn keep(shelf: &Shelf, machine: &Arc<dyn Machine>, draft: Draft) -> Result
         // Facts of the image before must not stand beside this one.
         let _ = fs::remove_file(folder.join(FACTS_FILE));
         fs::rename(&draft.path, folder.join(IMAGE_FILE)).map_err(failed)?;
-        elpis_watch::durable::write_whole(&folder.join(FACTS_FILE), &facts, 0o600).map_err(failed)?;
+        elpis_node_api::durable::write_whole(&folder.join(FACTS_FILE), &facts, 0o600).map_err(failed)?;
         Ok(image)
     });
     let kept = kept.await;

@@ -16,7 +16,7 @@ fn request() -> Request {
         reasons: Vec::new(),
         profiles: true,
         roles: true,
-        level: elpis_watch::LEVEL,
+        level: elpis_node_api::LEVEL,
     }
 }
 

@@ -2,8 +2,8 @@
 //! reads it from a file.
 
 use crate::app::App;
+use elpis_node_api::durable::{remove, write_whole};
 use elpis_tls::given::{AGENTS_PASSWORD, GIVEN};
-use elpis_watch::durable::{remove, write_whole};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;

@@ -3,8 +3,8 @@
 
 use crate::app::App;
 use aws_lc_rs::digest;
+use elpis_node_api::Method;
 use elpis_store::By;
-use elpis_watch::Method;
 use serde::Deserialize;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(crate) async fn copy_cluster_audit(app: &App) {
         loop {
             tokio::time::sleep(EVERY).await;
             let lines =
-                elpis_watch::request::<Vec<Line>>(&app.node.socket, Method::GET, "/v1/audit", None::<&()>);
+                elpis_node_api::request::<Vec<Line>>(&app.node.socket, Method::GET, "/v1/audit", None::<&()>);
             let lines = match lines.await {
                 Ok(lines) => lines,
                 Err(error) => {

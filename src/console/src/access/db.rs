@@ -2,8 +2,8 @@
 
 use crate::refusal::Refused;
 use axum::http::StatusCode;
+use elpis_node_api::{Gate, Link};
 use elpis_store::{CommitError, Endpoint, Secret, SelfMonitoringState, Store, StoreError, Writer};
-use elpis_watch::{Gate, Link};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -214,7 +214,7 @@ fn read_only() -> Refused {
     )
 }
 
-fn endpoint(database: &elpis_watch::Database) -> Endpoint {
+fn endpoint(database: &elpis_node_api::Database) -> Endpoint {
     Endpoint {
         epoch: database.epoch,
         url: database.url.clone(),

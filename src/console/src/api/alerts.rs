@@ -13,12 +13,12 @@ use bytes::Bytes;
 use elpis_monitor::Wanted;
 use elpis_monitor::alert::Condition;
 use elpis_monitor::setting::{Setting, Typed};
+use elpis_node_api::SELF_MONITORING_LEVEL;
 use elpis_store::{
     AlertMode, COMPOUND, Compound, DELIVERY, DecideMessage, DeleteCompound, DeleteRule, DeleteWay,
     MessageFilter, MessageRow, Ordered, PutCompound, PutRule, PutWay, RULE, SetDelivery, SetUpAlerts,
     TestWays, Turn, WAY, Way,
 };
-use elpis_watch::SELF_MONITORING_LEVEL;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;

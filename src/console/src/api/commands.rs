@@ -6,7 +6,7 @@ use crate::app::App;
 use crate::refusal::Refused;
 use axum::extract::State;
 use axum::http::StatusCode;
-use elpis_commands::Installed;
+use elpis_command_runner::Installed;
 use elpis_monitor::channel::Target;
 use elpis_store::Way;
 use serde::Serialize;
@@ -31,7 +31,7 @@ pub(crate) struct AlertCommand {
 /// Lists the commands by name. `channels` must have their complete targets.
 pub(crate) async fn list(app: &App, channels: &[Way]) -> Result<Vec<AlertCommand>, Refused> {
     let (folder, node) = (app.commands.clone(), &app.link.welcome().name);
-    let installed = tokio::task::spawn_blocking(move || elpis_commands::installed(&folder)).await;
+    let installed = tokio::task::spawn_blocking(move || elpis_command_runner::installed(&folder)).await;
     let installed = installed.map_err(|error| error.to_string()).flatten();
     let installed = installed.map_err(|why| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;
     let command = |name: &str, status, error| AlertCommand {

@@ -12,8 +12,8 @@ use axum::response::{IntoResponse, Response};
 use elpis_monitor::Wanted;
 use elpis_monitor::setting::Setting;
 use elpis_monitor::words::size;
+use elpis_node_api::{BackupOrder, BackupSeen, BackupState, LinkError, Method};
 use elpis_store::{Backups, Change, GENERAL, General, JobRow, JobState, RunJob, Writer};
-use elpis_watch::{BackupOrder, BackupSeen, BackupState, LinkError, Method};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -237,9 +237,10 @@ pub(crate) async fn test(
     _: Filled<Nothing>,
 ) -> Result<Response, Oops> {
     let folder = view.caller.store(&app)?.backups().await?.folder;
-    let order = BackupOrder { version: elpis_watch::VERSION, number: 0, folder, every_s: 0, look: true };
+    let order = BackupOrder { version: elpis_node_api::VERSION, number: 0, folder, every_s: 0, look: true };
     let asked =
-        elpis_watch::request::<BackupState>(&app.node.socket, Method::POST, "/v1/backup", Some(&order)).await;
+        elpis_node_api::request::<BackupState>(&app.node.socket, Method::POST, "/v1/backup", Some(&order))
+            .await;
     let tried = match asked {
         Ok(state) if state.failed.is_empty() => Ok(state.done),
         Ok(state) => Err(state.failed),

@@ -9,7 +9,7 @@ use crate::app::App;
 use crate::status::{Event, Failover, Node, Profile, Status};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_watch::LinkError;
+use elpis_node_api::LinkError;
 use maud::{Markup, html};
 use std::sync::Arc;
 

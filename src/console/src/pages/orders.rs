@@ -3,7 +3,7 @@
 use super::layout::{Live, View};
 use crate::orders::Order;
 use axum::response::Response;
-use elpis_watch::{Chosen, Role};
+use elpis_node_api::{Chosen, Role};
 use maud::html;
 
 /// PURE: everything that a node can be told to do, as [`Chosen`] writes it; what keeps a copy of the database first.

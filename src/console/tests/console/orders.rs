@@ -2,7 +2,7 @@
 
 use crate::support::web;
 use crate::support::{fill, node};
-use elpis_watch::{Method, Role};
+use elpis_node_api::{Method, Role};
 use node::World;
 use serde_json::json;
 use web::Web;
@@ -69,7 +69,7 @@ async fn a_console_that_is_switched_off_closes_its_port_and_opens_it_again() {
         until(!off).await;
         // The command line goes on.
         let (api, path) = (world.api(), "/api/v1/cluster");
-        let asked = elpis_watch::request::<serde_json::Value>(&api, Method::GET, path, None::<&()>);
+        let asked = elpis_node_api::request::<serde_json::Value>(&api, Method::GET, path, None::<&()>);
         assert_eq!(asked.await.unwrap()["cluster"], "site");
     }
     Web::signed_in(&world).await.get("/cluster").await;

@@ -10,7 +10,7 @@ use crate::folder::{Folder, make_own};
 use crate::sql::{REPLICA, Sql, connect, text as column};
 use crate::{Error, disk};
 use elpis_cluster::database::Room;
-use elpis_watch::durable::{sync_folder_of, write_whole};
+use elpis_node_api::durable::{sync_folder_of, write_whole};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use nix::unistd::{AccessFlags, access};

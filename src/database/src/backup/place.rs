@@ -8,7 +8,7 @@ use super::{LONG, SILENCE, lock};
 use crate::Error;
 use crate::folder::Folder;
 use bytes::{Buf, Bytes};
-use elpis_watch::durable::{self, write_whole};
+use elpis_node_api::durable::{self, write_whole};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};

@@ -74,7 +74,7 @@ async fn carry(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_watch::{Gate, Lease, boottime_ms};
+    use elpis_node_api::{Gate, Lease, boottime_ms};
     use tokio::io::duplex;
     use tokio::time::timeout;
 

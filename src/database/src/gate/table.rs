@@ -1,6 +1,6 @@
 //! Which connections are open, and which may be.
 
-use elpis_watch::{NodeId, Traffic};
+use elpis_node_api::{NodeId, Traffic};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{Error, ErrorKind, Result};

@@ -1,7 +1,7 @@
 //! The words between two gates, before the bytes they carry: version, what is asked for, epoch; one byte as answer. What is
 //! asked of the history database is in small letters.
 
-use elpis_watch::DatabaseKind;
+use elpis_node_api::DatabaseKind;
 use std::io::{Error, ErrorKind, Result};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

@@ -10,7 +10,7 @@ use crate::sql::{
 };
 use elpis_cluster::agent::database::{Context, Task};
 use elpis_cluster::database::Action;
-use elpis_watch::{DatabaseKind, NodeId, Traffic};
+use elpis_node_api::{DatabaseKind, NodeId, Traffic};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 use crate::Error;
 use crate::folder::Folder;
 use elpis_cluster::database::Memory;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::fs;
 use std::path::PathBuf;
 

@@ -6,7 +6,7 @@ use super::verifying::Ended;
 use crate::look::{Wanted, look};
 use crate::{Error, copy};
 use elpis_cluster::database::Local;
-use elpis_watch::durable;
+use elpis_node_api::durable;
 use std::time::Duration;
 use tokio::time::Instant;
 

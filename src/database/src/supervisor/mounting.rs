@@ -3,7 +3,7 @@
 
 use crate::folder::{Folder, make_own};
 use elpis_cluster::agent::database::Events;
-use elpis_watch::DatabaseKind;
+use elpis_node_api::DatabaseKind;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@ use super::Supervisor;
 use crate::Error;
 use crate::sql::is_missing;
 use elpis_cluster::database::Room;
-use elpis_watch::DatabaseKind;
+use elpis_node_api::DatabaseKind;
 
 /// Read by the job that moves samples. It may still delete, which makes room.
 const SHORT: &str = "REPLACE INTO history.tconfig (token, value) VALUES ('disk_is_short', '1')";

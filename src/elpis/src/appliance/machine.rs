@@ -90,7 +90,7 @@ impl Appliance {
         let order = Order { version: VERSION, what };
         let write = || {
             let text = serde_json::to_vec(&order)?;
-            elpis_watch::durable::write_whole(&self.orders.join(ORDER), &text, 0o600)
+            elpis_node_api::durable::write_whole(&self.orders.join(ORDER), &text, 0o600)
         };
         write().map_err(|error| format!("cannot leave an order in {}: {error}", self.orders.display()))
     }

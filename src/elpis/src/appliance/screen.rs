@@ -9,7 +9,7 @@ use elpis_appliance::choice::choice_of;
 use elpis_appliance::keys::{Asks, Deed, Key, join_of, network_of};
 use elpis_appliance::screen::{SIZE, draw};
 use elpis_appliance::view::Facts;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use ratatui::backend::CrosstermBackend;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind};
 use ratatui::crossterm::terminal::{disable_raw_mode, enable_raw_mode};

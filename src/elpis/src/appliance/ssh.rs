@@ -7,7 +7,7 @@ use super::join::{OWN_MACHINE, hand_over, systemctl};
 use super::tools::run;
 use anyhow::{Context, Result, ensure};
 use elpis_appliance::answers::{SshKey, authorized_keys};
-use elpis_watch::durable::{remove, write_whole};
+use elpis_node_api::durable::{remove, write_whole};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;

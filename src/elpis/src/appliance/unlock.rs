@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use aws_lc_rs::rand;
 use elpis_appliance::disk::{LAYOUT, part_device};
 use elpis_appliance::encryption::{Locked, RECOVERY_BYTES, Unlock, meant, recovery_key};
-use elpis_watch::durable::write_whole;
+use elpis_node_api::durable::write_whole;
 use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -155,7 +155,7 @@ pub(super) fn keep(key: &str, state: Option<&Path>) -> Result<()> {
 
 /// What an earlier installation showed opens nothing any more.
 pub(super) fn forget_shown() -> Result<()> {
-    elpis_watch::durable::remove(&file(SHOWN)).context("cannot forget an earlier recovery key")
+    elpis_node_api::durable::remove(&file(SHOWN)).context("cannot forget an earlier recovery key")
 }
 
 /// Of the disk that was just installed on.
@@ -175,7 +175,7 @@ pub(super) fn show_recovery_key<T>(show: impl FnOnce(&str) -> T) -> Result<T> {
         "there is none to show: the disk is not encrypted for its TPM, or somebody has seen its key",
     )?;
     let shown = show(&key);
-    elpis_watch::durable::remove(&path).context("cannot forget the recovery key")?;
+    elpis_node_api::durable::remove(&path).context("cannot forget the recovery key")?;
     Ok(shown)
 }
 
@@ -200,7 +200,7 @@ pub(super) fn open() -> Result<()> {
         return done;
     }
     if typed.is_some() {
-        fs::write(file(OPENED), elpis_watch::boottime_ms().to_string())
+        fs::write(file(OPENED), elpis_node_api::boottime_ms().to_string())
             .context("cannot say that the disk is open")?;
     }
     let _ = fs::remove_file(file(LOCKED));
@@ -320,5 +320,5 @@ pub(super) fn locked() -> Option<Locked> {
 /// The disk was opened by hand a moment ago.
 pub(super) fn mounts_soon() -> bool {
     let opened = fs::read_to_string(file(OPENED)).ok().and_then(|text| text.parse::<i64>().ok());
-    opened.is_some_and(|at| elpis_watch::boottime_ms() < at + MOUNTS_MS)
+    opened.is_some_and(|at| elpis_node_api::boottime_ms() < at + MOUNTS_MS)
 }

@@ -5,7 +5,7 @@ use crate::dev::layout::Layout;
 use crate::dev::{control, mariadb, process};
 use crate::find::{Cluster, Place};
 use anyhow::Result;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use nix::fcntl::OFlag;
 use serde_json::{Value, json};
 use std::fs;
@@ -58,7 +58,8 @@ async fn answers(archive: &mut Archive, place: &Place) -> Result<()> {
         }
     }
     let question = json!({});
-    let levels = elpis_watch::request::<Value>(&place.node_socket, Method::POST, "/v1/log", Some(&question));
+    let levels =
+        elpis_node_api::request::<Value>(&place.node_socket, Method::POST, "/v1/log", Some(&question));
     if let Ok(Ok(levels)) = tokio::time::timeout(PATIENCE, levels).await {
         archive.json(&format!("nodes/{}/log-levels.json", place.name), &levels)?;
     }
@@ -66,7 +67,7 @@ async fn answers(archive: &mut Archive, place: &Place) -> Result<()> {
 }
 
 async fn ask(socket: &Path, path: &str, limit: Duration) -> Result<String, String> {
-    match tokio::time::timeout(limit, elpis_watch::request_text(socket, path)).await {
+    match tokio::time::timeout(limit, elpis_node_api::request_text(socket, path)).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no answer within {} s", limit.as_secs())),
     }

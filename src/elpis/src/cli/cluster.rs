@@ -44,11 +44,11 @@ pub(crate) struct LogLevel {
 }
 
 fn known_roles(text: &str) -> Result<String, String> {
-    text.parse::<elpis_watch::Chosen>().map(|_| text.to_owned())
+    text.parse::<elpis_node_api::Chosen>().map(|_| text.to_owned())
 }
 
 fn roles() -> clap::builder::PossibleValuesParser {
-    std::iter::once("node").chain(elpis_watch::Role::ALL.map(elpis_watch::Role::as_str)).into()
+    std::iter::once("node").chain(elpis_node_api::Role::ALL.map(elpis_node_api::Role::as_str)).into()
 }
 
 #[derive(Debug, Subcommand)]

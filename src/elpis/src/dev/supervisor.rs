@@ -5,7 +5,7 @@
 use super::layout::{Layout, NodePorts, local};
 use super::{mariadb, process};
 use anyhow::{Context, Result, bail};
-use elpis_watch::{DatabaseKind, Role};
+use elpis_node_api::{DatabaseKind, Role};
 use nix::sys::signal::Signal;
 use nix::sys::socket::sockopt::BindToDevice;
 use std::collections::HashSet;

@@ -7,7 +7,7 @@ use crate::find::Cluster;
 use crate::operate::cluster as orders;
 use crate::output;
 use anyhow::{Context, Result, bail};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};

@@ -6,7 +6,7 @@ use crate::cli::{Alert, AlertCompound, AlertMessage, AlertRule, AlertWay, Downti
 use crate::find::Cluster;
 use crate::output::{self, cell};
 use anyhow::{Result, ensure};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::time::Duration;

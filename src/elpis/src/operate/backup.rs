@@ -14,9 +14,9 @@ use elpis_cluster::identity::Identity;
 use elpis_database::backup::{self, About, Access, Entry, Paused, Place as Shelf, Recipient, Secret, Until};
 use elpis_monitor::Settings;
 use elpis_monitor::time::{Direction, format_time, parse_time, zone_name};
+use elpis_node_api::{LinkError, Method};
 use elpis_store::{History, RestorePause, RetentionHold};
 use elpis_tls::outbound::OutboundSettings;
-use elpis_watch::{LinkError, Method};
 use jiff::tz::TimeZone;
 use nix::unistd::{Gid, Uid};
 use serde_json::{Value, json};
@@ -392,7 +392,7 @@ async fn readers(folder: &Path) -> Result<([Recipient; 2], Secret)> {
 async fn back_up(folder: &Path, to: &Shelf, verify: bool) -> Result<Entry> {
     let (readers, own) = readers(folder).await?;
     let socket = folder.join("run/node.sock");
-    let status: Status = elpis_watch::request(&socket, Method::GET, "/v1/status", None::<&()>).await?;
+    let status: Status = elpis_node_api::request(&socket, Method::GET, "/v1/status", None::<&()>).await?;
     let me = status.nodes.iter().find(|node| Some(node.id) == status.node);
     let about = About {
         cluster: status.cluster.clone().unwrap_or_default(),
@@ -551,7 +551,7 @@ async fn is_open(cluster: &Cluster, place: &Place, folder: &Path) -> bool {
     if !made || !matches!(backup::follows(folder).await, Ok(false)) {
         return false;
     }
-    let settings = elpis_watch::request::<Value>(&place.api_socket, Method::GET, SETTINGS, None::<&()>);
+    let settings = elpis_node_api::request::<Value>(&place.api_socket, Method::GET, SETTINGS, None::<&()>);
     match tokio::time::timeout(OPENS, settings).await {
         // The node agent's user may not ask it.
         Ok(Err(LinkError::Connect { source, .. })) => source.kind() == ErrorKind::PermissionDenied,

@@ -6,7 +6,7 @@ use crate::cli::{Audit, Config, General, Group, Scope, Settings};
 use crate::find::Cluster;
 use crate::output::{self, cell};
 use anyhow::{Context, Result, ensure};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::path::Path;
 

@@ -6,7 +6,7 @@ use crate::cli::{AddressOrder, Cluster as Asked, DatabaseArgs, Init, Join, LogLe
 use crate::find::Cluster;
 use crate::output;
 use anyhow::{Result, bail, ensure};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -252,7 +252,7 @@ pub(super) async fn switchover(cluster: &Cluster, scope: &Scope, node: &str) -> 
 
 async fn log_level(cluster: &Cluster, scope: &Scope, order: LogLevel) -> Result<()> {
     if let Some(level) = order.level.as_deref().filter(|level| *level != "default") {
-        elpis_watch::log::check(level).map_err(anyhow::Error::msg)?;
+        elpis_node_api::log::check(level).map_err(anyhow::Error::msg)?;
     }
     let body =
         json!({ "node": order.node, "role": order.role, "directives": order.level, "for_s": order.time });

@@ -6,8 +6,8 @@ use crate::find::Cluster;
 use crate::output;
 use anyhow::{Result, ensure};
 use elpis_monitor::words;
+use elpis_node_api::Method;
 use elpis_store::{Endpoint, Migrated, Secret};
-use elpis_watch::Method;
 use serde_json::{Value, json};
 
 pub(super) async fn order(to: &DatabaseArgs, as_json: bool) -> Result<()> {

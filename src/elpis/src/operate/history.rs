@@ -5,7 +5,7 @@ use crate::cli::{History, Scope};
 use crate::find::Cluster;
 use crate::output::{self, cell};
 use anyhow::{Result, bail, ensure};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 

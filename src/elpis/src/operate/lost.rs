@@ -8,7 +8,7 @@ use crate::output;
 use anyhow::{Result, bail, ensure};
 use clap::Parser;
 use elpis_cluster::agent::Status;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::io::{BufRead, IsTerminal, Read};
 use std::time::Duration;

@@ -4,7 +4,7 @@ use crate::cli::{Maintain, Scope};
 use crate::find::Cluster;
 use crate::output;
 use anyhow::{Result, bail};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -5,7 +5,7 @@ use super::secret;
 use crate::cli::{Scope, User};
 use crate::find::Cluster;
 use anyhow::Result;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::json;
 
 pub(super) async fn user(cluster: &Cluster, scope: &Scope, order: User) -> Result<()> {

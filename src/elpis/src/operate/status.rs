@@ -4,7 +4,7 @@ use super::time;
 use crate::find::Cluster;
 use crate::output::{self, cell, safe};
 use anyhow::Result;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use std::time::Duration;
 

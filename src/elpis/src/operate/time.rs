@@ -6,7 +6,7 @@ use crate::find::Cluster;
 use crate::output;
 use anyhow::Result;
 use elpis_monitor::time::{Unit, parse_duration_in};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use jiff::Timestamp;
 use std::ops::RangeInclusive;
 

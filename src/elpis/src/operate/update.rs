@@ -5,8 +5,8 @@ use crate::cli::{Scope, Update};
 use crate::find::Cluster;
 use crate::output;
 use anyhow::{Context, Result, bail};
+use elpis_node_api::Method;
 use elpis_tls::outbound::OutboundSettings;
-use elpis_watch::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ async fn take(cluster: &Cluster, scope: &Scope, image: &str) -> Result<()> {
     for place in cluster.places()? {
         let (socket, path) = (&place.node_socket, "/v1/update/image");
         let done = if by_console {
-            elpis_watch::long_post(
+            elpis_node_api::long_post(
                 &place.api_socket,
                 "/api/v1/update/fetch",
                 &json!({ "url": image }),
@@ -130,7 +130,7 @@ async fn take(cluster: &Cluster, scope: &Scope, image: &str) -> Result<()> {
             let fetched = elpis_console::fetch(image, &OutboundSettings::from_environment()).await;
             let fetched = fetched.map_err(anyhow::Error::msg)?;
             let ending = fetched.ending();
-            let done = elpis_watch::upload::<Value, _>(socket, path, fetched.body, UPLOAD).await;
+            let done = elpis_node_api::upload::<Value, _>(socket, path, fetched.body, UPLOAD).await;
             if let (Err(_), Some(why)) = (&done, ending.broke()) {
                 bail!(why);
             }
@@ -138,7 +138,7 @@ async fn take(cluster: &Cluster, scope: &Scope, image: &str) -> Result<()> {
         } else {
             let file = tokio::fs::File::open(image).await;
             let file = file.with_context(|| format!("cannot read {image}"))?;
-            elpis_watch::upload::<Value, _>(socket, path, elpis_watch::file_body(file), UPLOAD).await
+            elpis_node_api::upload::<Value, _>(socket, path, elpis_node_api::file_body(file), UPLOAD).await
         };
         match done {
             Ok(taken) => {
@@ -147,7 +147,7 @@ async fn take(cluster: &Cluster, scope: &Scope, image: &str) -> Result<()> {
                 return Ok(());
             }
             // The next node may be there.
-            Err(error @ elpis_watch::LinkError::Connect { .. }) => why = Some(error),
+            Err(error @ elpis_node_api::LinkError::Connect { .. }) => why = Some(error),
             Err(error) => return Err(error.into()),
         }
     }

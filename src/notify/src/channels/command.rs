@@ -2,7 +2,7 @@
 
 use super::webhook::json_payload;
 use crate::{Cause, Notification, Outcome, Properties, Transport};
-use elpis_commands::{Order, Ran, Runner};
+use elpis_command_runner::{Order, Ran, Runner};
 use elpis_monitor::alert::Program;
 use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -64,12 +64,12 @@ fn macros(notification: &Notification) -> BTreeMap<String, String> {
 
 pub(super) async fn check_installed(runner: Option<&Runner>, program: &Program) -> Result<(), Outcome> {
     let runner = runner.ok_or_else(|| Outcome::unsent(NO_RUNNER))?;
-    elpis_commands::look(runner, &program.name).await.map_err(Outcome::unsent)
+    elpis_command_runner::look(runner, &program.name).await.map_err(Outcome::unsent)
 }
 
 pub(super) async fn run(runner: Option<&Runner>, request: &Order) -> Outcome {
     let Some(runner) = runner else { return Outcome::unsent(NO_RUNNER) };
-    match elpis_commands::run(runner, request).await {
+    match elpis_command_runner::run(runner, request).await {
         Ran::Exit(0, output) => Outcome::Sent(output),
         Ran::Exit(code, output) if SYSEXITS.contains(&code) && code != EX_TEMPFAIL => Outcome::Failed(output),
         Ran::Exit(_, reason) | Ran::Not(reason) => Outcome::unsent(reason),

@@ -6,7 +6,7 @@ use super::command;
 use crate::http::{self, Response, Throttle};
 use crate::transport::select_pending;
 use crate::{Channel, Notification, Outcome, Properties, Retry, Transport};
-use elpis_commands::{Order, Runner};
+use elpis_command_runner::{Order, Runner};
 use elpis_monitor::alert::{Gateway, Phones, expand};
 use elpis_monitor::channel::parse_url;
 use elpis_tls::outbound::Outbound;

@@ -2,7 +2,7 @@
 
 use elpis_monitor::{AgentId, Check, ModuleId, ModuleType};
 use elpis_probe::Question;
-use elpis_readings::{AgentChecks, Order};
+use elpis_source_api::{AgentChecks, Order};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 

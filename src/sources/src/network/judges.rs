@@ -1,8 +1,8 @@
 //! The judges of the shards whose checks run here: this node's own, and those of other nodes.
 
 use elpis_monitor::ModuleId;
-use elpis_readings::{Heard, Judge, Reading, Way, relay_beside, socket_beside};
-use elpis_watch::{NodeId, Role};
+use elpis_node_api::{NodeId, Role};
+use elpis_source_api::{Heard, Judge, Reading, Way, relay_beside, socket_beside};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::task::Poll;

@@ -5,7 +5,7 @@ use super::groups::Groups;
 use super::together::Together;
 use crate::peer::{Peers, Reply, Request};
 use crate::spool::{Accepted, Entry, EntryId, Header, Intake, LARGE, Offer, Quiet, SpoolError, Stored};
-use elpis_watch::{Map, Node, NodeId, Owner};
+use elpis_node_api::{Map, Node, NodeId, Owner};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;

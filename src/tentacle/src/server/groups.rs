@@ -4,7 +4,7 @@
 use super::Cluster;
 use crate::peer::{Peers, Reply, Request};
 use crate::spool::Header;
-use elpis_watch::{Node, NodeId};
+use elpis_node_api::{Node, NodeId};
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};

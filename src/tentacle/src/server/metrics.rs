@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::spool::Intake;
-use elpis_watch::Progress;
+use elpis_node_api::Progress;
 use nix::sys::statvfs::statvfs;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@ mod free_port;
 
 use super::*;
 use crate::client::{self, ClientConfig, ClientError, Tls};
-use elpis_watch::{Node, Owner};
+use elpis_node_api::{Node, Owner};
 use free_port::free_address;
 use std::time::Instant;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

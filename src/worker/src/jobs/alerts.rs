@@ -16,7 +16,7 @@ use crate::job::Trouble;
 use crate::{Job, Needs, Outcome, Run, Schedule};
 use context::Context;
 use delivery::{Progress, Totals, deliver};
-use elpis_commands::Runner;
+use elpis_command_runner::Runner;
 use elpis_store::CommitError;
 use futures_util::future::BoxFuture;
 use pace::Pace;

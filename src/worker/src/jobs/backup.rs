@@ -4,8 +4,8 @@
 use super::events::event;
 use crate::{Job, Needs, Outcome, Run, Schedule};
 use elpis_monitor::{Event, Severity};
+use elpis_node_api::{BackupSeen, BackupState};
 use elpis_store::{Backups, Store, StoreError};
-use elpis_watch::{BackupSeen, BackupState};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

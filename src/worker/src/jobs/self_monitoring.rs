@@ -16,10 +16,10 @@ mod status;
 mod tests;
 
 use crate::{Job, Needs, NodeContext, Outcome, Run, Schedule};
-use elpis_commands::Runner;
+use elpis_command_runner::Runner;
 use elpis_monitor::alert::Condition;
+use elpis_node_api::SELF_MONITORING_LEVEL;
 use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store, StoreError};
-use elpis_watch::SELF_MONITORING_LEVEL;
 use futures_util::future::BoxFuture;
 use gap::Gap;
 use ingest::Ingest;

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step ends the test
 
 #[allow(dead_code)] // the data server's tests need more of it
-#[path = "../../../servers/tests/servers/fake.rs"]
+#[path = "../../../data-server/tests/data_server/fake.rs"]
 mod fake;
 #[allow(dead_code)] // the tests of the whole need more of it
 #[path = "../../../../tests/tests/system/support/recorder.rs"]
@@ -10,15 +10,15 @@ mod recorder;
 
 mod delivery;
 
-use elpis_commands::{Rules, Runner, serve};
+use elpis_command_runner::{Rules, Runner, serve};
 use elpis_monitor::alert::News;
 use elpis_monitor::{AgentId, ModuleId, Status};
+use elpis_node_api::{Job as Named, LinkError, Node, boottime_ms};
 use elpis_store::testdb::TestDb;
 use elpis_store::{
     Batch, Command, CommitError, DecideMessage, Flush, History, JobRow, JobState, Message, MessageFilter,
     MessageKind, MessageRow, PutWay, RunJob, SetHistory, SetUpAlerts, Store, TestWays, Writer, make_history,
 };
-use elpis_watch::{Job as Named, LinkError, Node, boottime_ms};
 use elpis_worker::{Job, Needs, Outcome, Run, Schedule, jobs};
 use fake::{ME, NodeAgent, OTHER, number, until};
 use futures_util::future::BoxFuture;

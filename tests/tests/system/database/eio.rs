@@ -4,7 +4,7 @@ use super::dev;
 use super::world::{HEALED, World};
 use super::writers::well;
 use crate::support::root;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -50,7 +50,8 @@ async fn a_disk_that_keeps_nothing_loses_nothing() {
     let said = async {
         loop {
             let socket = folder.join("run/node.sock");
-            let asked = elpis_watch::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>).await;
+            let asked =
+                elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>).await;
             let events = asked.unwrap_or_default()["events"].as_array().cloned().unwrap_or_default();
             let texts = events.iter().filter_map(|event| event["text"].as_str());
             if texts.filter(|text| text.contains("does not take what is written there")).count() > 0 {

@@ -3,7 +3,7 @@
 use super::dev;
 use super::world::{HEALED, World};
 use super::writers::well;
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,7 +16,7 @@ const ROWS: usize = 1_500;
 /// What a node itself says, master or not.
 async fn says(world: &World, node: &str) -> Value {
     let socket = world.dir().join(node).join("run/node.sock");
-    let asked = elpis_watch::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
+    let asked = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
     timeout(Duration::from_secs(2), asked).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 

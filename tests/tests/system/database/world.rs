@@ -2,7 +2,7 @@
 
 use super::writers::{self, Writers, well};
 use anyhow::{Context, Result, bail, ensure};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
@@ -107,8 +107,8 @@ impl World {
         loop {
             // A console that registers with the fence just now asks to be asked again.
             let path = "/api/v1/checks/bulk";
-            match elpis_watch::request::<Value>(&socket, Method::POST, path, Some(&body)).await {
-                Err(elpis_watch::LinkError::Refused { status: 503, .. }) if begin.elapsed() < HEALED => {
+            match elpis_node_api::request::<Value>(&socket, Method::POST, path, Some(&body)).await {
+                Err(elpis_node_api::LinkError::Refused { status: 503, .. }) if begin.elapsed() < HEALED => {
                     sleep(LOOK).await;
                 }
                 done => return Ok(done.map(drop)?),
@@ -136,7 +136,7 @@ impl World {
     pub(crate) async fn status(&self) -> Result<Value> {
         for node in self.nodes()? {
             let socket = self.dir().join(&node).join("run/node.sock");
-            let asked = elpis_watch::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
+            let asked = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
             if let Ok(Ok(status)) = timeout(Duration::from_millis(800), asked).await
                 && !status["master"].is_null()
             {

@@ -7,7 +7,7 @@ mod database;
 mod links;
 mod own_database;
 
-use elpis_watch::{Method, Role};
+use elpis_node_api::{Method, Role};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,7 +1,7 @@
 //! Who could lead in the place of a primary that is short of room.
 
 use super::{Group, Report, Room};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 
 /// Heirs whose disk has more room than the primary's.

@@ -2,7 +2,7 @@
 
 use super::Report;
 use crate::database::group::Group;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 
 /// Whether the heir that is wanted still lacks what a primary has that gives its place away by order.

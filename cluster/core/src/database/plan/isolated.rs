@@ -2,7 +2,7 @@
 
 use super::Report;
 use crate::database::group::{Group, Mode};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 
 /// All who acknowledge are well and answer, at least two, and none of them gets to a primary that leads: it is the one that is cut off,

@@ -3,7 +3,7 @@
 use super::{Report, disk};
 use crate::database::group::Group;
 use crate::database::room::Room;
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The heir to whom it hands over: one that stays.

@@ -4,7 +4,7 @@ use super::{Order, Planner, Report};
 use crate::database::group::{Entry, Group};
 use crate::database::room::Room;
 use crate::database::supervise::{Local, Memory};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Nodes 2 (primary), 3 and 4, all in the ack set.

@@ -1,7 +1,7 @@
 //! Who owns a shard, and which moves are under way.
 
 use crate::state::{Applied, ClusterState, Shard};
-use elpis_watch::NodeId;
+use elpis_node_api::NodeId;
 
 impl ClusterState {
     pub(super) fn assign(&mut self, shards: &[(u16, NodeId)]) -> Applied {

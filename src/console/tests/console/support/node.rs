@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use elpis_console::ConsoleConfig;
+use elpis_node_api::{Database, Frame, Lease, Map, VERSION, Welcome, boottime_ms};
 use elpis_store::testdb::TestDb;
-use elpis_watch::{Database, Frame, Lease, Map, VERSION, Welcome, boottime_ms};
 use futures_util::stream;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -79,7 +79,7 @@ impl World {
         let map = Arc::new(Mutex::new(map));
         let status = Arc::new(Mutex::new(healthy()));
         let lease = Arc::new(Mutex::new(true));
-        let level = Arc::new(Mutex::new(elpis_watch::LEVEL));
+        let level = Arc::new(Mutex::new(elpis_node_api::LEVEL));
         let agent =
             Agent { map: map.clone(), status: status.clone(), lease: lease.clone(), level: level.clone() };
         let socket = dir.path().join("node.sock");

@@ -6,7 +6,7 @@ use crate::find::Cluster;
 use crate::operate::status::when;
 use crate::output;
 use anyhow::{Context, Result, bail, ensure};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};

@@ -4,7 +4,7 @@ use super::config::{channel_config, sender_settings};
 use super::retry::is_repeat;
 use crate::Run;
 use crate::job::Trouble;
-use elpis_commands::Runner;
+use elpis_command_runner::Runner;
 use elpis_monitor::Settings;
 use elpis_notify::{BootCounter, Cause, Engine, Item, Notification, Sender, Transport};
 use elpis_store::{Delivery, MessageKind, NotificationOrigins, Outgoing, Way};

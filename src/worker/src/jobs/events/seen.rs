@@ -1,7 +1,7 @@
 //! What an operator should hear of the cluster, from how it was and how it is. PURE.
 
 use elpis_monitor::Severity;
-use elpis_watch::{Map, NodeId};
+use elpis_node_api::{Map, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -28,10 +28,10 @@ impl Seen {
     /// `master`: `None` = not known now, so it is as before.
     pub(super) fn of(map: &Map, master: Option<NodeId>, before: Option<&Seen>) -> Seen {
         // A newcomer counts once it works.
-        let is_there = |(id, node): &(&NodeId, &elpis_watch::Node)| {
+        let is_there = |(id, node): &(&NodeId, &elpis_node_api::Node)| {
             node.live || before.is_none_or(|before| before.nodes.contains_key(*id))
         };
-        let node = |(id, node): (&NodeId, &elpis_watch::Node)| {
+        let node = |(id, node): (&NodeId, &elpis_node_api::Node)| {
             (*id, Node { name: node.name.clone(), live: node.live, session: node.session })
         };
         Seen {

@@ -3,7 +3,7 @@
 use super::status::{ClusterStatus, Node};
 use crate::jobs::events::event;
 use elpis_monitor::{Event, Severity};
-use elpis_watch::Role;
+use elpis_node_api::Role;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 

@@ -2,8 +2,8 @@
 
 use elpis_monitor::Shard;
 use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement};
-use elpis_readings::{Heard, Judge, Way, relay_beside, socket_beside};
-use elpis_watch::{Link, Map, NodeId, Role};
+use elpis_node_api::{Link, Map, NodeId, Role};
+use elpis_source_api::{Heard, Judge, Way, relay_beside, socket_beside};
 use std::time::Duration;
 
 /// A report that is not stored within this time is abandoned for a fresh one.

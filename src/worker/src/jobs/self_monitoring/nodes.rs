@@ -8,7 +8,7 @@ use super::status::{ClusterStatus, Disk, Node};
 use elpis_monitor::Status;
 use elpis_monitor::self_monitoring::{Definition, Observation, node_module};
 use elpis_monitor::words::size;
-use elpis_watch::{Role, ServiceMetrics};
+use elpis_node_api::{Role, ServiceMetrics};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Seconds that a failure must last before it is critical. A node must be down in two reports: restarting its daemon,

@@ -13,11 +13,11 @@ use super::gap::{format_length, format_time};
 use super::status::ClusterStatus;
 use crate::job::NodeContext;
 use detector::{Cause, Detector, Verdict};
-use elpis_commands::Runner;
+use elpis_command_runner::Runner;
 use elpis_monitor::Status;
 use elpis_monitor::alert::News;
+use elpis_node_api::{Link, LinkError, Method, WorkerState, boottime_ms};
 use elpis_notify::{Item, Notification, Outcome, Sender, Transport};
-use elpis_watch::{Link, LinkError, Method, WorkerState, boottime_ms};
 use incident::{Attempt, Delivery, Incident, Stage, prune};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -324,7 +324,7 @@ fn describe(cause: Cause, status: &Result<ClusterStatus, LinkError>, me: u64, re
 }
 
 async fn load_state(link: &Link) -> Result<State, crate::job::Trouble> {
-    let request = elpis_watch::request(link.socket(), Method::GET, STATE_PATH, None::<&()>);
+    let request = elpis_node_api::request(link.socket(), Method::GET, STATE_PATH, None::<&()>);
     let stored: WorkerState = timeout(STATE_TIMEOUT, request).await??;
     if stored.text.is_empty() {
         return Ok(State::default());
@@ -336,7 +336,7 @@ async fn load_state(link: &Link) -> Result<State, crate::job::Trouble> {
 async fn save_state(link: &Link, state: &State) -> Result<(), crate::job::Trouble> {
     let stored = WorkerState { text: serde_json::to_string(state)? };
     let request =
-        elpis_watch::request::<serde_json::Value>(link.socket(), Method::PUT, STATE_PATH, Some(&stored));
+        elpis_node_api::request::<serde_json::Value>(link.socket(), Method::PUT, STATE_PATH, Some(&stored));
     timeout(STATE_TIMEOUT, request).await??;
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! The rows of `tserver`: each node's data server and network server. Pure.
 
 use super::status::{ClusterStatus, Node};
+use elpis_node_api::Role;
 use elpis_store::{ServerKind, ServerRow};
-use elpis_watch::Role;
 
 pub(super) fn rows(status: &ClusterStatus, now: i64) -> Vec<ServerRow> {
     let of_node = |node| [ServerKind::Data, ServerKind::Network].map(|kind| row(status, node, kind, now));

@@ -1,6 +1,6 @@
 //! The parts of the node daemon's `GET /v1/status` that self-monitoring reads.
 
-use elpis_watch::{Link, LinkError, Method, NodeId, Role, ServiceHealth};
+use elpis_node_api::{Link, LinkError, Method, NodeId, Role, ServiceHealth};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -116,7 +116,7 @@ pub(super) struct Failover {
 
 impl ClusterStatus {
     pub(super) async fn fetch(link: &Link) -> Result<ClusterStatus, LinkError> {
-        let request = elpis_watch::request(link.socket(), Method::GET, "/v1/status", None::<&()>);
+        let request = elpis_node_api::request(link.socket(), Method::GET, "/v1/status", None::<&()>);
         let timed_out = |_| LinkError::Timeout { what: "its status".into(), seconds: TIMEOUT.as_secs() };
         tokio::time::timeout(TIMEOUT, request).await.map_err(timed_out)?
     }

@@ -1,7 +1,7 @@
 //! Virtual addresses, as the kernels of the nodes and a machine beside them see them.
 
 use super::{NODES, World, space};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::json;
 use std::process::Command;
 

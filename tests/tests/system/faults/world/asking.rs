@@ -1,7 +1,7 @@
 //! What nodes say, and waiting until they say it.
 
 use super::{LOOK, NODES, World, all_owned, name};
-use elpis_watch::Method;
+use elpis_node_api::Method;
 use serde_json::Value;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ impl World {
     ) -> Result<Value, String> {
         let limit = if method == Method::GET { QUESTION } else { Duration::from_secs(30) };
         self.runtime.block_on(async {
-            let asked = elpis_watch::request::<Value>(socket, method, path, body);
+            let asked = elpis_node_api::request::<Value>(socket, method, path, body);
             match tokio::time::timeout(limit, asked).await {
                 Ok(answer) => answer.map_err(|error| error.to_string()),
                 Err(_) => Err("no answer in time".to_owned()),

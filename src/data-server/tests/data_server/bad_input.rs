@@ -1,0 +1,157 @@
+//! Limits on new agents and modules, quarantine, and the `bad/` folder.
+
+use crate::data::Setting;
+use crate::expensive_reports::report;
+use crate::fake::{NodeAgent, OTHER, number, until};
+use elpis_data_server::data::{self, DataConfig};
+use elpis_monitor::Shard;
+use elpis_store::LimitKind;
+use elpis_tentacle::spool::Offer;
+use std::path::PathBuf;
+use tokio_util::sync::CancellationToken;
+
+fn modules(numbers: std::ops::Range<u32>, value: u32) -> String {
+    numbers.map(|n| format!("<module><name>m{n}</name><data>{value}</data></module>")).collect()
+}
+
+impl Setting {
+    async fn set(&self, token: &str, value: u32) {
+        let sql = format!("REPLACE INTO tconfig (token, value) VALUES ('{token}', '{value}')");
+        self.db.execute(&sql).await.unwrap();
+    }
+
+    async fn limit_hits(&self, after_s: i64) -> Vec<LimitKind> {
+        let now = jiff::Timestamp::now().as_second() + after_s;
+        let hits = self.db.store().await.unwrap().limit_hits(now).await.unwrap();
+        hits.into_iter().map(|hit| hit.kind).collect()
+    }
+
+    async fn events(&self, text: &str) -> Vec<String> {
+        self.db.rows(&format!("SELECT event FROM tevent WHERE event LIKE '%{text}%'")).await.unwrap()
+    }
+
+    fn bad_files(&self) -> Vec<String> {
+        let files = std::fs::read_dir(self.folder.path().join("bad")).unwrap();
+        let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+        names.filter(|name| !name.ends_with(".reason")).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn modules_above_the_limit_are_not_created_and_existing_ones_keep_working() {
+    let mut setting = Setting::new().await;
+    setting.send("large", &modules(0..8, 1));
+    let (server, stop) = setting.start();
+    setting.drained().await;
+    stop.cancel();
+    server.await.unwrap();
+    setting.set("max_modules_per_agent", 5).await;
+    let (server, stop) = setting.start();
+    setting.send("large", &modules(0..8, 2));
+    setting.drained().await;
+    assert_eq!(setting.bad_files(), Vec::<String>::new(), "it has no new modules");
+    setting.send("large", &modules(0..9, 3));
+    setting.send("new", &modules(0..7, 3));
+    setting.drained().await;
+    let current = "SELECT a.name, COUNT(*), SUM(s.data=3) FROM tagent_status s JOIN tagent a USING (id_agent) \
+                   GROUP BY 1 ORDER BY 1";
+    assert_eq!(setting.db.rows(current).await.unwrap(), ["large|8|8", "new|5|5"]);
+    assert_eq!(setting.bad_files().len(), 2);
+    assert_eq!(setting.events("refused%limit of 5 modules").await.len(), 2);
+    until("both hits", async || setting.limit_hits(0).await == [LimitKind::Modules; 2]).await;
+    assert_eq!(setting.limit_hits(700).await, [], "a hit expires after two intervals");
+    setting.set("max_modules_per_agent", 9).await;
+    assert_eq!(setting.limit_hits(0).await, [], "or when the limit is raised");
+    stop.cancel();
+    server.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agents_above_the_hourly_limit_go_to_bad_with_few_events_and_no_silent_loss() {
+    const LIMIT: i64 = 30;
+    const SENT: i64 = 1_100;
+    let mut setting = Setting::new().await;
+    setting.set("max_new_agents_per_hour", LIMIT as u32).await;
+    setting.send("known", &modules(0..1, 1));
+    let (server, stop) = setting.start();
+    setting.drained().await;
+    stop.cancel();
+    server.await.unwrap();
+    // The count survives a restart.
+    let now_ms = setting.now_ms;
+    let file =
+        |n| (format!("flood-{n}.1.data"), report(&format!("flood-{n}"), now_ms / 1000, &modules(0..1, 1)));
+    let files: Vec<(String, String)> = (1..SENT).map(file).collect();
+    let offers = files.iter().map(|(name, content)| Offer {
+        name,
+        content: content.as_bytes(),
+        shard: Shard::of_file(name).unwrap().number(),
+        now_ms,
+    });
+    assert!(setting.intake.accept_all(&offers.collect::<Vec<_>>()).iter().all(Result::is_ok));
+    setting.send("known", &modules(0..2, 2));
+    let (server, stop) = setting.start();
+    setting.drained().await;
+    assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tagent").await, LIMIT);
+    assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tagent_status WHERE data=2").await, 2);
+    assert_eq!(setting.bad_files().len(), 1_000);
+    assert!(!setting.events("oldest files deleted").await.is_empty());
+    let single = setting.events("Data file%max_new_agents_per_hour").await.len() as i64;
+    assert!((1..=40).contains(&single), "{single} events");
+    let summarized = "SELECT COALESCE(SUM(REGEXP_SUBSTR(event, '(?<=: )[0-9]+')), 0) FROM tevent \
+                      WHERE event LIKE 'Further reports%'";
+    until("a summary of the rest", async || single + number(&setting.db, summarized).await == SENT - LIMIT)
+        .await;
+    assert_eq!(setting.limit_hits(0).await, [LimitKind::NewAgents]);
+    // An hour later.
+    setting.db.execute("UPDATE tagent_creation SET id_minute=id_minute-60 WHERE id_minute>0").await.unwrap();
+    setting.send("later", &modules(0..1, 1));
+    setting.drained().await;
+    assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tagent").await, LIMIT + 1);
+    stop.cancel();
+    server.await.unwrap();
+}
+
+/// Leaves what a data server leaves when it dies while it evaluates the report with this key.
+fn leave_crash(node: &NodeAgent, key: &str) -> PathBuf {
+    let byte = |at: usize| u8::from_str_radix(&key[2 * at..2 * at + 2], 16).unwrap();
+    let marker = node.socket.with_file_name("judge").join("reports-in-progress");
+    std::fs::create_dir_all(marker.parent().unwrap()).unwrap();
+    std::fs::write(&marker, (0..32).map(byte).collect::<Vec<u8>>()).unwrap();
+    marker
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_is_quarantined_after_crashes_on_two_nodes_but_not_after_one() {
+    let mut setting = Setting::new().await;
+    let time = setting.now_ms / 1000;
+    let [poison, unlucky, _] = ["poison", "unlucky", "innocent"].map(|agent| {
+        let content = report(agent, time, &modules(0..1, 1));
+        setting.accept(&format!("{agent}.1.data"), content.as_bytes()).key
+    });
+    // The other node owns no shard by the time that it restarts.
+    let (other, spool) = (NodeAgent::serve_on(OTHER, setting.db.endpoint()), tempfile::tempdir().unwrap());
+    for (crashes, key) in (1..).zip([&poison, &unlucky]) {
+        leave_crash(&other, key);
+        let stop = CancellationToken::new();
+        let config =
+            DataConfig { socket: other.socket.clone(), spool: spool.path().to_owned(), run_list: true };
+        let server = tokio::spawn(data::run(config, stop.clone()));
+        until("the crash", async || {
+            number(&setting.db, "SELECT COUNT(*) FROM treport_crash").await == crashes
+        })
+        .await;
+        stop.cancel();
+        server.await.unwrap().unwrap();
+    }
+    let marker = leave_crash(&setting.node, &poison);
+    let (server, stop) = setting.start();
+    setting.drained().await;
+    assert_eq!(setting.bad_files(), ["poison.1.data"]);
+    let events = setting.events("quarantined").await;
+    assert!(events.len() == 1 && events[0].contains("of agent 'poison'"), "{events:?}");
+    assert_eq!(setting.db.rows("SELECT name FROM tagent ORDER BY 1").await.unwrap(), ["innocent", "unlucky"]);
+    stop.cancel();
+    server.await.unwrap();
+    assert!(std::fs::read(marker).unwrap().iter().all(|byte| *byte == 0), "nothing is in progress");
+}

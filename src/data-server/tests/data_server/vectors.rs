@@ -1,0 +1,204 @@
+//! The vectors of what an agent's file does to agents and modules, with files in a real spool.
+
+use crate::data::Setting;
+use crate::fake::{NodeAgent, until};
+use elpis_node_api::boottime_ms;
+use serde_json::{Value as Json, json};
+use std::collections::HashSet;
+
+/// Columns of a case's queries, as it names them.
+const COLUMNS: &[(&str, &str)] = &[
+    ("mods", "name,module_interval,description,unit,min_critical,max_critical,type"),
+    ("p", "child,parent"),
+];
+/// Of the tables that the cases speak of, what ours are called.
+const AGENTS: (&str, &str) = (
+    "name,id_group,id_os,interval,address,mode,alias,os_version,agent_version,disabled,id_parent,last_contact,\
+     last_remote_contact",
+    "SELECT name, id_group, id_os, `interval`, address, mode, alias, os_version, agent_version, disabled, id_parent, \
+     last_contact, last_remote_contact FROM tagent",
+);
+const MODULES: (&str, &str) = (
+    "name,status,data",
+    "SELECT m.name, s.status, s.data FROM tagent_module m JOIN tagent_status s USING (id_agent_module)",
+);
+const ROWS: (&str, &str) = (
+    "module,value,t",
+    "SELECT m.name, d.data, d.utimestamp FROM tagent_data d JOIN tagent_module m USING (id_agent_module) \
+     ORDER BY d.utimestamp, m.id_agent_module",
+);
+const EVENTS: (&str, &str) =
+    ("type,severity,text", "SELECT event_type, severity, event FROM tevent ORDER BY id_event");
+
+const PARENTS: &str = "SELECT c.name child, p.name parent FROM tagent_info i, \
+    JSON_TABLE(i.info, '$.parents[*]' COLUMNS (c INT PATH '$[0]', p INT PATH '$[1]')) t \
+    JOIN tagent_module c ON c.id_agent_module=t.c JOIN tagent_module p ON p.id_agent_module=t.p";
+
+struct World {
+    setting: Setting,
+    /// Rows and events of the steps before.
+    seen: HashSet<String>,
+}
+
+impl World {
+    async fn ask(&self, (names, sql): (&str, &str)) -> Vec<Json> {
+        let rows = self.setting.db.rows(sql).await.unwrap();
+        let object = |row: &String| {
+            let cells = names.split(',').zip(row.split('|'));
+            Json::Object(cells.map(|(name, cell)| (name.to_owned(), json!(cell))).collect())
+        };
+        rows.iter().map(object).collect()
+    }
+
+    /// By name, without it.
+    async fn by_name(&self, what: (&str, &str)) -> Json {
+        let rows = self.ask(what).await;
+        Json::Object(rows.into_iter().map(|row| (row["name"].as_str().unwrap().to_owned(), row)).collect())
+    }
+
+    async fn new_ones(&mut self, what: (&str, &str)) -> Json {
+        let rows = self.ask(what).await;
+        Json::Array(rows.into_iter().filter(|row| self.seen.insert(row.to_string())).collect())
+    }
+
+    async fn step(&mut self, step: &Json, number: usize) -> Json {
+        let now = step["now"].as_i64().unwrap();
+        at(&self.setting.node, now);
+        match step["op"].as_str().unwrap() {
+            "sql" => self.setting.db.execute(step["sql"].as_str().unwrap()).await.unwrap(),
+            "xml" => {
+                // One server for each file: none knows what the last one held in memory.
+                let (server, stop) = self.setting.start();
+                self.setting.now_ms = (now - 1) * 1000;
+                let content = in_local_time(step["xml"].as_str().unwrap());
+                let name = content.split("agent_name=\"").nth(1).unwrap().split('"').next().unwrap();
+                // A start takes its time.
+                at(&self.setting.node, now);
+                self.setting.accept(&format!("{name}.{number}.data"), content.as_bytes());
+                self.setting.drained().await;
+                stop.cancel();
+                server.await.unwrap();
+            }
+            other => panic!("the runner has no step {other}"),
+        }
+        let mut query = json!({});
+        for (name, sql) in step["query"].as_object().into_iter().flatten() {
+            let columns = COLUMNS.iter().find(|(query, _)| query == name);
+            query[name] = Json::Array(match columns {
+                Some((_, columns)) => self.ask((columns, &ours(sql.as_str().unwrap()))).await,
+                None => self.addresses().await,
+            });
+        }
+        json!({
+            "agents": self.by_name(AGENTS).await, "modules": self.by_name(MODULES).await, "query": query,
+            "new_rows": self.new_ones(ROWS).await, "new_events": self.new_ones(EVENTS).await,
+        })
+    }
+
+    async fn addresses(&self) -> Vec<Json> {
+        let main =
+            "SELECT a.address, COALESCE(i.info, '{}') FROM tagent a LEFT JOIN tagent_info i USING (id_agent)";
+        let row = self.setting.db.rows(main).await.unwrap().remove(0);
+        let (main, info) = row.split_once('|').unwrap();
+        let info: Json = serde_json::from_str(info).unwrap();
+        let others = info["addresses"].as_array().into_iter().flatten().map(|one| one.as_str().unwrap());
+        let mut all: Vec<&str> = std::iter::once(main).chain(others).collect();
+        all.sort_unstable();
+        all.into_iter().map(|ip| json!({"ip": ip})).collect()
+    }
+}
+
+/// The cluster's clock says this.
+fn at(node: &NodeAgent, now: i64) {
+    node.change(|_, lease| lease.cluster_offset_ms = now * 1000 - boottime_ms());
+}
+
+/// 0 stands for the agent's interval.
+fn ours(sql: &str) -> String {
+    let interval = "IF(m.module_interval>0, m.module_interval, \
+        (SELECT a.`interval` FROM tagent a WHERE a.id_agent=m.id_agent)) module_interval";
+    match sql.contains("parent_module_id") {
+        true => PARENTS.to_owned(),
+        false => sql.replace("m.module_interval", interval),
+    }
+}
+
+/// The cases' clocks are in UTC; a file without a zone is read in the machine's.
+fn in_local_time(xml: &str) -> String {
+    let (before, rest) = xml.split_once(" timestamp=\"").unwrap();
+    let (time, after) = rest.split_once('"').unwrap();
+    let form = "%Y/%m/%d %H:%M:%S";
+    let time = match jiff::civil::DateTime::strptime(form, time) {
+        Ok(utc) => {
+            let local = utc.to_zoned(jiff::tz::TimeZone::UTC).unwrap();
+            local.with_time_zone(jiff::tz::TimeZone::system()).strftime(form).to_string()
+        }
+        Err(_) => time.to_owned(),
+    };
+    format!("{before} timestamp=\"{time}\"{after}")
+}
+
+/// `expected` is a subset of `got`, whose cells are all text.
+fn differs(expected: &Json, got: &Json, path: &str) -> Option<String> {
+    let no = || Some(format!("{path}: expected {expected}, got {got}"));
+    match (expected, got) {
+        (Json::Object(a), Json::Object(_)) => {
+            a.iter().find_map(|(key, value)| differs(value, &got[key], &format!("{path}.{key}")))
+        }
+        (Json::Array(a), Json::Array(b)) if a.len() == b.len() => {
+            a.iter().zip(b).enumerate().find_map(|(i, (a, b))| differs(a, b, &format!("{path}[{i}]")))
+        }
+        (Json::Number(a), Json::String(b)) => {
+            let same = b.parse::<f64>().is_ok_and(|b| (a.as_f64().unwrap_or(f64::NAN) - b).abs() < 1e-6);
+            if same { None } else { no() }
+        }
+        (Json::String(a), Json::String(b)) => {
+            let utc = |text: &str| {
+                let at = jiff::Timestamp::from_second(text.parse().ok()?).ok()?;
+                Some(at.strftime("%Y-%m-%d %H:%M:%S").to_string())
+            };
+            let ours = a.replace("testsrv", "n5");
+            if ours == *b || utc(b).is_some_and(|b| b == *a) { None } else { no() }
+        }
+        _ => no(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_do_to_agents_and_modules_what_the_vectors_say() {
+    let cases: Json = serde_json::from_str(include_str!("../cases/ingest.json")).unwrap();
+    let mut wrong = Vec::new();
+    for case in cases["cases"].as_array().unwrap() {
+        let mut world = World { setting: Setting::new().await, seen: HashSet::new() };
+        let id = case["id"].as_str().unwrap();
+        let expected = case["expected"]["steps"].as_array().unwrap();
+        let steps = case["inputs"]["steps"].as_array().unwrap();
+        for (number, (step, expected)) in steps.iter().zip(expected).enumerate() {
+            let got = world.step(step, number).await;
+            wrong.extend(differs(expected, &got, &format!("{id} step {number}")));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parent_that_comes_later_is_found_by_the_next_file() {
+    let mut setting = Setting::new().await;
+    let (server, stop) = setting.start();
+    let file = |modules: &str| {
+        format!("<agent_data agent_name='a' interval='300' timestamp='AUTO'>{modules}</agent_data>")
+    };
+    let module = |name: &str, more: &str| {
+        format!("<module><name>{name}</name><type>generic_data</type><data>1</data>{more}</module>")
+    };
+    let child = module("child", "<module_parent>above</module_parent>");
+    setting.accept("a.1.data", file(&child).as_bytes());
+    setting.drained().await;
+    setting.accept("a.2.data", file(&(child.clone() + &module("above", ""))).as_bytes());
+    until("the parent", async || setting.db.rows(PARENTS).await.unwrap() == ["child|above"]).await;
+    let unlinked = module("child", "<module_parent_unlink>1</module_parent_unlink>");
+    setting.accept("a.3.data", file(&unlinked).as_bytes());
+    until("no parent", async || setting.db.rows(PARENTS).await.unwrap().is_empty()).await;
+    stop.cancel();
+    server.await.unwrap();
+}
