@@ -1,4 +1,5 @@
-//! Pages: HTML made on the server. Each page is a function of what was read; the rest is in `layout`, `list` and `form`.
+//! Server-rendered HTML pages. Each page is a function of the data loaded for it; shared components are in
+//! `layout`, `list` and `form`.
 
 mod accept;
 mod account;

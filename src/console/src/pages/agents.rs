@@ -1,4 +1,4 @@
-//! All agents, the worst first, and one of them.
+//! The agent list, sorted by severity by default, and the page of a single agent.
 
 use super::layout::{Live, View};
 use super::list::{self, Head, Pager};
@@ -15,14 +15,14 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 const PAGE: u32 = 50;
-/// Modules of one agent on a page.
+/// Number of modules per page in an agent's module list.
 const MODULES: u32 = 200;
-/// Agents shown that cannot connect.
+/// Maximum number of rejected agents to list.
 const TURNED_AWAY: usize = 10;
 const STATES: [Shown; 6] =
     [Shown::AlertFired, Shown::Critical, Shown::Warning, Shown::Unknown, Shown::Normal, Shown::NotInit];
 
-/// Which agents, as the address says it.
+/// Query parameters of the agent list and the agent page.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Ask {
     q: Option<String>,
@@ -58,7 +58,7 @@ impl Ask {
         }
     }
 
-    /// The same list with another order, or from another page on.
+    /// Returns the URL of this list with the given sort order and page number.
     fn way(&self, path: &str, sort: Option<&str>, page: u32) -> String {
         let mut parts = Vec::new();
         let search = self.search();
@@ -95,7 +95,8 @@ pub(crate) async fn list(
     Ok(view.show("Agents", "Agents", &Live::Refresh(5), &body))
 }
 
-/// Agents that cannot connect, by the address and the name that is known for it.
+/// Returns the agents whose connections were rejected in the last 24 hours, one per address: the agent name
+/// known for that address (or an empty string), and the event text.
 async fn turned_away(view: &View, app: &App) -> Result<Vec<(String, String)>, Oops> {
     let Some(status) = &view.cluster else { return Ok(Vec::new()) };
     let since_ms = (view.now - 86_400) * 1000;
@@ -134,7 +135,7 @@ fn list_body(
         Head::sorted("Agent", ask.way("/agents", Some("name"), 0), ask.order() == AgentOrder::Name),
         Head::plain("Group").less(),
         Head::plain("Modules").less().num(),
-        Head::plain("Not normal").num(),
+        Head::plain("Problems").num(),
         Head::plain("Address").less().wide(),
         Head::sorted("Last contact", ask.way("/agents", Some("heard"), 0), ask.order() == AgentOrder::Heard)
             .less()
@@ -169,9 +170,9 @@ fn list_body(
                 }
                 @if rows.is_empty() {
                     @if is_all {
-                        div.empty { strong { "No agents yet" } "An agent appears with its first file, or with its first check"
-                            @if view.may_change() { ": " a href="/checks/add" { "add one" } } "." }
-                    } @else { div.empty { strong { "No agent matches" } a href="/agents" { "Show all" } } }
+                        div.empty { strong { "No agents yet" } "An agent appears when it sends its first report or gets its first check"
+                            @if view.may_change() { ": " a href="/checks/add" { "add a check" } } "." }
+                    } @else { div.empty { strong { "No matching agents" } a href="/agents" { "Show all" } } }
                 } @else {
                     (list::marked(view, "/agents/change", "agents", &heads, &html! { @for row in rows { tr class=(row.shown.word()) {
                         (list::mark_cell(view, row.agent.id.0, &row.agent.alias))
@@ -190,7 +191,7 @@ fn list_body(
     }
 }
 
-/// Modules in a bad state, as one number with the worst state's colour.
+/// Renders the number of modules that are critical, warning or unknown.
 fn not_normal(row: &AgentRow) -> Markup {
     let n = &row.counts;
     html! { @match n.critical + n.warning + n.unknown { 0 => { span.muted { "–" } } bad => { strong.over { (bad) } } } }
@@ -239,15 +240,15 @@ pub(crate) async fn one(
                         }
                     }
                 }
-                @if modules.is_empty() && !search.is_empty() { div.empty { strong { "No module matches" } a href=(here) { "Show all" } } }
+                @if modules.is_empty() && !search.is_empty() { div.empty { strong { "No matching modules" } a href=(here) { "Show all" } } }
                 @else { (module_table(&view, modules)) }
                 (Pager { page, more, way: &way }.show())
             }
             div.stack {
-                @if !info.remarks.is_empty() { section.panel { header { h2 { "Not understood" } span.muted { "in its files" } } (remarks(&info.remarks)) } }
-                section.panel { header { h2 { "About" } } div.pad { (about(&row, &system, (&info, &own), parent.as_ref(), view.now)) } }
+                @if !info.remarks.is_empty() { section.panel { header { h2 { "Report errors" } span.muted { "data that could not be processed" } } (remarks(&info.remarks)) } }
+                section.panel { header { h2 { "Details" } } div.pad { (about(&row, &system, (&info, &own), parent.as_ref(), view.now)) } }
                 section.panel {
-                    header { h2 { "Latest events" } a.end href={"/events?agent=id:" (row.agent.id)} { "All" } }
+                    header { h2 { "Recent events" } a.end href={"/events?agent=id:" (row.agent.id)} { "View all" } }
                     (super::events::brief(view.now, &events))
                 }
             }
@@ -256,18 +257,18 @@ pub(crate) async fn one(
     Ok(view.show(&row.agent.alias, "Agents", &Live::Refresh(5), &body))
 }
 
-/// What stands above each page of an agent. `tab`: the one that is open.
+/// Renders the header shared by all pages of an agent. `tab` is the active tab.
 pub(super) fn top(view: &View, row: &AgentRow, tab: &str) -> Markup {
     let here = format!("/agents/id:{}", row.agent.id);
     html! {
-        nav.crumbs aria-label="Where you are" { a href="/agents" { "Agents" } @if !row.group.is_empty() { " / " a href={"/agents?group=" (row.agent.group)} { (row.group) } } }
+        nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } @if !row.group.is_empty() { " / " a href={"/agents?group=" (row.agent.group)} { (row.group) } } }
         div.head {
             h1 { (row.agent.alias) } (super::words::loud(row.shown.word(), super::words::state_word(row.shown.word())))
             @if row.agent.disabled { span.sub { "disabled" } }
             @if view.may_change() { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } } }
         }
         @if view.may_change() {
-            nav.tabs aria-label="Of this agent" {
+            nav.tabs aria-label="Agent pages" {
                 a href=(here) aria-current=[(tab == "modules").then_some("page")] { "Modules" }
                 a href={(here) "/settings"} aria-current=[(tab == "settings").then_some("page")] { "Settings" }
             }
@@ -275,7 +276,7 @@ pub(super) fn top(view: &View, row: &AgentRow, tab: &str) -> Markup {
     }
 }
 
-/// What in an agent's files could not be used.
+/// Renders the parts of an agent's reports that could not be processed.
 fn remarks(list: &[Remark]) -> Markup {
     html! {
         table { tbody { @for remark in list.iter().take(20) { tr {
@@ -285,7 +286,7 @@ fn remarks(list: &[Remark]) -> Markup {
     }
 }
 
-/// How far a clock is wrong.
+/// Formats an agent's clock skew, such as `5 min behind`.
 fn clock(behind_s: i64) -> String {
     let far = super::words::ago(behind_s.abs() + 1, 1);
     format!("{far} {}", if behind_s > 0 { "behind" } else { "ahead" })
@@ -305,13 +306,13 @@ fn about(
         dl.facts {
             dt { "Name" } dd.mono { (agent.name) }
             dt { "Address" } dd.mono { @if agent.address.is_empty() { "–" } @else { (agent.address) } }
-            @if !others.is_empty() { dt { "Also" } dd.mono { (super::short(&others.join(", "), 500)) } }
+            @if !others.is_empty() { dt { "Other addresses" } dd.mono { (super::short(&others.join(", "), 500)) } }
             @if let Some(parent) = parent { dt { "Parent" } dd { a href={"/agents/id:" (parent.agent.id)} { (parent.agent.alias) } } }
             dt { "Group" } dd { (row.group) }
-            dt { "System" } dd { (system) " " (agent.os_version) }
+            dt { "Operating system" } dd { (system) " " (agent.os_version) }
             dt { "Interval" } dd { (agent.interval_s) " s" }
             dt { "Last contact" } dd { (when(now, agent.last_contact)) @if agent.last_contact > 0 { " ago" } }
-            @if info.clock_behind_s != 0 { dt { "Its clock" } dd { (clock(info.clock_behind_s)) "; its times are corrected" } }
+            @if info.clock_behind_s != 0 { dt { "Clock skew" } dd { (clock(info.clock_behind_s)) "; timestamps are corrected" } }
             @for (name, value) in own.fields.iter().chain(of_files) { dt { (super::short(name, 60)) } dd { (field(value)) } }
             @if !agent.agent_version.is_empty() { dt { "Agent version" } dd { (agent.agent_version) } }
             @if !agent.comments.is_empty() { dt { "Description" } dd { (super::short(&agent.comments, 500)) } }
@@ -319,7 +320,7 @@ fn about(
     }
 }
 
-/// A custom field; an address of the web can be followed.
+/// Renders the value of a custom field, as a link if it is an HTTP(S) URL.
 fn field(value: &str) -> Markup {
     let is_way = (value.starts_with("https://") || value.starts_with("http://"))
         && !value.contains(char::is_whitespace);
@@ -332,12 +333,12 @@ fn module_table(view: &View, rows: &[ModuleRow]) -> Markup {
         Head::plain("Module"),
         Head::plain("Type").less().wide(),
         Head::plain("Value").num(),
-        Head::plain("Changed").less().num(),
+        Head::plain("Last change").less().num(),
         Head::plain("Last seen").less().num(),
-        Head::plain("Run by").less().wide(),
+        Head::plain("Node").less().wide(),
     ];
     html! {
-        @if rows.is_empty() { div.empty { strong { "No modules" } "They come with this agent's files, or as checks." } }
+        @if rows.is_empty() { div.empty { strong { "No modules" } "Modules are created from this agent's reports, or when you add a check." } }
         @else { (list::marked(view, "/modules/change", "modules", &heads, &html! { @for row in rows { tr class=(row.state.status.word()) {
             (list::mark_cell(view, row.module.id.0, &row.module.name))
             td { (mark(row.state.status.word())) @if row.fired { " " (mark("alert_fired")) } }

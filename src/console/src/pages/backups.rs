@@ -1,4 +1,4 @@
-//! Backups: when the last one was made, what the next one waits for, where they lie, and how to go back to one.
+//! The Backups page: the last and the next backup, the backup destination, and how to restore.
 
 use super::layout::{Live, View};
 use super::{Oops, done, form, mark_as, short, time_as, when};
@@ -21,26 +21,26 @@ use std::sync::Arc;
 const PAGE: &str = "/cluster/backups";
 const JOB: &str = "backup";
 
-/// What opens other machines: how its settings and its addresses begin, and its name.
+/// The remote destination types: prefix of their setting keys, URL scheme and section title.
 const ELSEWHERE: [(&str, &str, &str); 2] = [
-    ("s3_", "s3://", "For s3://: an S3-compatible store"),
-    ("sftp_", "sftp://", "For sftp://: an SFTP server"),
+    ("s3_", "s3://", "S3-compatible object storage (s3://)"),
+    ("sftp_", "sftp://", "SFTP server (sftp://)"),
 ];
 
-/// Whether a setting of all agents is about backups: it stands on this page alone.
+/// Returns whether a general setting concerns backups. Those settings appear only on this page.
 pub(crate) fn is_ours(setting: &Setting<General>) -> bool {
     setting.name.starts_with("backup_")
         || ELSEWHERE.iter().any(|(begin, _, _)| setting.name.starts_with(begin))
 }
 
-/// What the job remembers of its last look.
+/// The backup job's persisted state: the backups that it found on its last run.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Seen {
     backups: Vec<BackupSeen>,
 }
 
-/// How a trial went.
+/// The result of testing the backup destination.
 struct Tried(Result<String, String>);
 
 async fn sheet(
@@ -65,7 +65,7 @@ async fn sheet(
     };
     let body = html! {
         div.head {
-            h1 { "Backups" } span.sub { "copies of the database, away from the cluster" } a href="/cluster" { "back to the cluster" }
+            h1 { "Backups" } span.sub { "copies of the database, stored outside the cluster" } a href="/cluster" { "Back to cluster" }
             @if view.may_change() && missing.is_none() {
                 form.tools.end method="post" action={ (PAGE) "/now" } {
                     (view.csrf())
@@ -75,19 +75,19 @@ async fn sheet(
         }
         (tell(&general.backups, &backups, &job, view.now))
         @if job.state == JobState::Failed && missing.is_none() {
-            p.note.bad { strong { "The last one failed: " } (short(&job.result, 600)) }
+            p.note.bad { strong { "The last backup failed: " } (short(&job.result, 600)) }
         }
         @if let Some(missing) = &missing { p.note.info { (missing) } }
         div.stack {
             section.panel {
-                header { h2 { "What there is" } @if job.started > 0 { span.muted { "seen " (when(view.now, job.started)) " ago" } } }
+                header { h2 { "Available backups" } @if job.started > 0 { span.muted { "checked " (when(view.now, job.started)) " ago" } } }
                 (list(&backups))
             }
             section.panel #settings {
-                header { h2 { "Where they go" } }
+                header { h2 { "Destination" } }
                 @if let Some(Tried(tried)) = &tried { div.pad { @match tried {
                     Ok(text) => { p.note.info role="status" { (text) } }
-                    Err(text) => { p.note.bad role="alert" { strong { "No backup can be put there. " } (text) } }
+                    Err(text) => { p.note.bad role="alert" { strong { "Cannot write backups to this destination. " } (text) } }
                 } } }
                 form.pad method="post" action=(PAGE) {
                     (form::summary(GENERAL, error))
@@ -104,29 +104,29 @@ async fn sheet(
                 @if view.may_change() && !general.backups.folder.is_empty() {
                     form.pad.tools method="post" action={ (PAGE) "/test" } {
                         (view.csrf())
-                        button.button { "Try it out" }
-                        span.muted { "with the settings as they are saved; no backup is made" }
+                        button.button { "Test destination" }
+                        span.muted { "uses the saved settings and does not create a backup" }
                     }
                 }
             }
             (restore(&general.backups, &backups))
         }
-        p.muted { "The same by command: " code { "elpis backup list" } ", " code { "elpis job run backup" } " and " code { "elpis settings set" } "." }
+        p.muted { "CLI: " code { "elpis backup list" } ", " code { "elpis job run backup" } " and " code { "elpis settings set" } "." }
     };
-    // Somebody who asked for one sees how it ends.
+    // Refresh while a backup is requested or running, so that the user sees its result.
     let goes_on = tried.is_none() && (job.state == JobState::Running || job.asked > 0);
     Ok(view.show("Backups", "Cluster", &Live::Refresh(if goes_on { 5 } else { 0 }), &body))
 }
 
-/// What has to be done by a person before any backup can be made.
+/// Returns the setup step that the operator must complete before any backup can be created, if there is one.
 fn missing(backups: &Backups) -> Option<Markup> {
     if backups.folder.is_empty() {
         return Some(
-            html! { strong { "None are made yet. " } "Name a " a href="#settings" { "place for them" } " that each node reaches." },
+            html! { strong { "Backups are not configured. " } "Set a " a href="#settings" { "backup destination" } " that every node can reach." },
         );
     }
     backups.key.is_empty().then(|| html! {
-        strong { "None can be made yet. " } "They need a key that opens them when the cluster is lost. Make it on a node: "
+        strong { "Backups cannot be created yet. " } "They need a key that can decrypt them if the cluster is lost. Generate it on a node: "
         code { "sudo elpis backup key --out elpis-backup.key" }
     })
 }
@@ -134,12 +134,12 @@ fn missing(backups: &Backups) -> Option<Markup> {
 fn tell(backups: &Backups, seen: &[BackupSeen], job: &JobRow, now: i64) -> Markup {
     let verified = seen.iter().find(|one| one.verified.is_some());
     html! { dl.tell {
-        div { dt { "Last verified" } dd { @match verified {
-            Some(one) => { (last(backups, one.at, now)) small { "made " (time_as(one.at, "%Y-%m-%d %H:%M")) } }
-            None => { (mark_as("critical", "none")) small { "one that is not verified counts as none" } }
+        div { dt { "Last verified backup" } dd { @match verified {
+            Some(one) => { (last(backups, one.at, now)) small { "created " (time_as(one.at, "%Y-%m-%d %H:%M")) } }
+            None => { (mark_as("critical", "none")) small { "only verified backups count" } }
         } } }
-        div { dt { "Next" } dd { (next(backups, verified.map_or(0, |one| one.at), job, now)) } }
-        div { dt { "Kept" } dd { (seen.len()) small { (size(seen.iter().map(|one| one.bytes as f64).sum())) " in all" } } }
+        div { dt { "Next backup" } dd { (next(backups, verified.map_or(0, |one| one.at), job, now)) } }
+        div { dt { "Stored backups" } dd { (seen.len()) small { (size(seen.iter().map(|one| one.bytes as f64).sum())) " in total" } } }
     } }
 }
 
@@ -151,33 +151,33 @@ fn last(backups: &Backups, at: i64, now: i64) -> Markup {
 fn next(backups: &Backups, last: i64, job: &JobRow, now: i64) -> Markup {
     let due = last + i64::from(backups.hours) * 3600;
     match job.state {
-        _ if missing(backups).is_some() => html! { "waits for you" small { "see below" } },
+        _ if missing(backups).is_some() => html! { "setup required" small { "see below" } },
         JobState::Running => {
-            html! { "is being made" small { "since " (time_as(job.started, "%H:%M")) " on " (job.node) } }
+            html! { "in progress" small { "since " (time_as(job.started, "%H:%M")) " on " (job.node) } }
         }
         _ if job.asked > 0 => html! { "in a few seconds" },
-        JobState::Failed => html! { "tried again" small { "at " (time_as(job.next_run.max(now), "%H:%M")) } },
+        JobState::Failed => html! { "retry" small { "at " (time_as(job.next_run.max(now), "%H:%M")) } },
         _ if due <= now.max(job.next_run) => {
-            html! { "at the next look" small { @if job.next_run > now { "at " (time_as(job.next_run, "%H:%M")) } @else { "within minutes" } } }
+            html! { "at the next job run" small { @if job.next_run > now { "at " (time_as(job.next_run, "%H:%M")) } @else { "within minutes" } } }
         }
-        _ => html! { (time_as(due, "%a %H:%M")) small { "one every " (backups.hours) " h" } },
+        _ => html! { (time_as(due, "%a %H:%M")) small { "every " (backups.hours) " h" } },
     }
 }
 
 fn list(seen: &[BackupSeen]) -> Markup {
     html! {
-        @if seen.is_empty() { div.empty { strong { "No backups yet" } "They are listed here when the job has looked." } }
+        @if seen.is_empty() { div.empty { strong { "No backups yet" } "Backups are listed here after the backup job has checked the destination." } }
         @else { div.scroll tabindex="0" role="region" aria-label="Backups" { table {
-            thead { tr { th { "Verified" } th { "Made (UTC)" } th { "Restorable until" } th.num { "Size" } th { "Copy of" } th { "Name" } } }
+            thead { tr { th { "Verified" } th { "Created (UTC)" } th { "Restorable until" } th.num { "Size" } th { "Source node" } th { "Name" } } }
             tbody { @for one in seen { tr {
                 td.nowrap { @match one.verified {
                     Some(_) => { (mark_as("normal", "yes")) }
-                    None => { (mark_as("warning", "no: counts as none")) }
+                    None => { (mark_as("warning", "no (does not count)")) }
                 } }
                 td.nowrap { (time_as(one.at, "%Y-%m-%d %H:%M:%S")) }
                 td.nowrap {
                     (time_as(one.until.max(one.at), "%Y-%m-%d %H:%M:%S"))
-                    @if one.gap { " " (mark_as("warning", "then a gap")) }
+                    @if one.gap { " " (mark_as("warning", "followed by a gap")) }
                 }
                 td.num.nowrap { (size(one.bytes as f64)) }
                 td { (one.node) }
@@ -187,17 +187,19 @@ fn list(seen: &[BackupSeen]) -> Markup {
     }
 }
 
-/// It replaces everything, so it is no button.
+/// Renders the restore instructions. There is no button, because a restore replaces the whole database.
 fn restore(backups: &Backups, seen: &[BackupSeen]) -> Markup {
     let id = seen.iter().find(|one| one.verified.is_some()).map_or("ID", |one| one.id.as_str());
-    let from = if backups.folder.is_empty() { "PLACE" } else { &backups.folder };
+    let from = if backups.folder.is_empty() { "DESTINATION" } else { &backups.folder };
     html! { section.panel {
-        header { h2 { "Go back to one" } }
+        header { h2 { "Restore a backup" } }
         div.pad {
-            p { "A backup replaces the whole database, and what was written after the time you go back to is lost. So it is restored on purpose, by a command on a cluster that has one node. The command says first what will be lost, and asks." }
+            p { "Restoring replaces the whole database, and everything written after the restore point is \
+             lost. For that reason you can restore only from the command line, on a single-node \
+             cluster. The command shows what will be lost and asks for confirmation." }
             p { code { "sudo elpis backup restore " (id) " --from " (from) " --key elpis-backup.key" } }
-            p.muted { "With " code { "--until \"2026-12-24 03:10:00\"" } " (UTC) it becomes what it was when that second began, with " code { "--until latest" } " all that was saved." }
-            p.muted { "A new cluster also wants the options that open the place: " code { "elpis backup restore --help" } "." }
+            p.muted { "Add " code { "--until \"2026-12-24 03:10:00\"" } " (UTC) to restore the database as it was at the start of that second, or " code { "--until latest" } " to restore everything that was archived." }
+            p.muted { "On a new cluster, also pass the options that give access to the backup destination: " code { "elpis backup restore --help" } "." }
         }
     } }
 }
@@ -230,7 +232,8 @@ pub(crate) async fn now(
     Ok(done::with(PAGE, "job"))
 }
 
-/// The node agent has the key and may use the folder; the console may not.
+/// Tests the backup destination. The node daemon runs the test, because it has the key and access to the
+/// destination, and the console does not.
 pub(crate) async fn test(
     view: View,
     State(app): State<Arc<App>>,
@@ -245,7 +248,7 @@ pub(crate) async fn test(
         Ok(state) if state.failed.is_empty() => Ok(state.done),
         Ok(state) => Err(state.failed),
         Err(LinkError::Refused { error, .. }) => Err(error),
-        Err(LinkError::Timeout { .. }) => Err("It does not answer.".to_owned()),
+        Err(LinkError::Timeout { .. }) => Err("The test timed out.".to_owned()),
         Err(error) => Err(error.to_string()),
     };
     sheet(&view, &app, &Wanted::new(), "", Some(Tried(tried))).await
@@ -260,16 +263,16 @@ mod tests {
         let ready = Backups { folder: "/b".into(), key: "age1".into(), ..Backups::default() };
         let job = |state, next_run, asked| JobRow { state, next_run, asked, ..JobRow::default() };
         let said = |backups: &Backups, last, job: &JobRow| next(backups, last, job, 100_000).into_string();
-        assert!(said(&Backups::default(), 0, &job(JobState::Done, 0, 0)).contains("waits for you"));
-        assert!(said(&ready, 0, &job(JobState::Running, 0, 0)).contains("is being made"));
+        assert!(said(&Backups::default(), 0, &job(JobState::Done, 0, 0)).contains("setup required"));
+        assert!(said(&ready, 0, &job(JobState::Running, 0, 0)).contains("in progress"));
         assert!(said(&ready, 99_000, &job(JobState::Done, 100_300, 99_999)).contains("in a few seconds"));
         assert!(
-            said(&ready, 99_000, &job(JobState::Failed, 100_800, 0)).contains("tried again<small>at 04:00")
+            said(&ready, 99_000, &job(JobState::Failed, 100_800, 0)).contains("retry<small>at 04:00")
         );
         assert!(
-            said(&ready, 9_000, &job(JobState::Done, 100_800, 0)).contains("at the next look<small>at 04:00")
+            said(&ready, 9_000, &job(JobState::Done, 100_800, 0)).contains("at the next job run<small>at 04:00")
         );
-        // A day after the last one.
+        // One day after the last backup.
         assert!(said(&ready, 99_000, &job(JobState::Done, 100_300, 0)).contains("Sat 03:30"));
     }
 }

@@ -1,4 +1,5 @@
-//! The certificate of this node: which one browsers and agents see, and another one in its place.
+//! The Certificate page: shows the certificate that this node presents to browsers and agents, and installs a
+//! custom one.
 
 use super::layout::{Live, View};
 use super::{mark_as, time_as};
@@ -7,40 +8,40 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 impl View {
-    /// `error`: why the last one was not taken, or empty.
+    /// Renders the Certificate page. `error` is the reason why the last certificate was rejected, or empty.
     pub(crate) fn certificate(&self, shown: &Shown, kept: &[Kept], error: &str) -> Response {
         let body = html! {
-            div.head { h1 { "Certificate of " (shown.node) } a href="/cluster" { "back to the cluster" } }
+            div.head { h1 { "Certificate for " (shown.node) } a href="/cluster" { "Back to cluster" } }
             @if !error.is_empty() { p.note.bad role="alert" { (error) } }
             @if let Some(why) = &shown.trouble {
-                p.note.bad { "The file of the one that was given cannot be used any more; give it again: " (why) }
+                p.note.bad { "The custom certificate's file can no longer be used. Install the certificate again: " (why) }
             }
             div.stack {
-                section.panel { header { h2 { "Shown now" } a href="/cluster/certificate.pem" { "Download" } } (facts(shown)) }
+                section.panel { header { h2 { "Current certificate" } a href="/cluster/certificate.pem" { "Download" } } (facts(shown)) }
                 section.panel.account {
-                    header { h2 { "One of yours" } span.muted { "for console and agents of this node; each node has its own" } }
+                    header { h2 { "Custom certificate" } span.muted { "for this node's console and agent connections; each node has its own" } }
                     form.pad method="post" action="/cluster/certificate" {
                         (self.csrf())
-                        label { "Certificate, those that signed it, and its key without a password (PEM)"
+                        label { "Certificate, its chain and the unencrypted private key (PEM)"
                             textarea name="pem" rows="10" required spellcheck="false" autocomplete="off"
                                 placeholder="-----BEGIN CERTIFICATE-----" {} }
-                        button.button.main { "Use it" }
+                        button.button.main { "Install certificate" }
                     }
                 }
                 @if !kept.is_empty() {
-                    section.panel { header { h2 { "In the database" } span.muted { "given to a console, and kept in backups" } } (self.kept(kept)) }
+                    section.panel { header { h2 { "Stored certificates" } span.muted { "installed through a console, stored in the database and included in backups" } } (self.kept(kept)) }
                 }
                 @if shown.given {
                     form.pad method="post" action="/cluster/certificate/own" {
                         (self.csrf())
-                        button.button { "Back to the machine's own" }
+                        button.button { "Reset to the default certificate" }
                     }
                 }
             }
-            p.muted { "The same by API: " code { "POST /api/v1/certificate" } " with " code { "{\"pem\": \"…\"}" }
-                "; by command: " code { "elpis certificate set FILE" } "." }
+            p.muted { "API: " code { "POST /api/v1/certificate" } " with " code { "{\"pem\": \"…\"}" }
+                ". CLI: " code { "elpis certificate set FILE" } "." }
         };
-        // What is typed must stay.
+        // No auto-refresh: it would discard form input.
         self.show("Certificate", "Cluster", &Live::Refresh(0), &body)
     }
 }
@@ -49,7 +50,7 @@ impl View {
     fn kept(&self, all: &[Kept]) -> Markup {
         html! {
             table {
-                thead { tr { th { "Node" } th { "For" } th { "Ends" } th {} } }
+                thead { tr { th { "Node" } th { "Host names" } th { "Expires" } th {} } }
                 tbody { @for one in all { tr {
                     td { (one.node) }
                     td { (one.facts.names.join(", ")) }
@@ -57,7 +58,7 @@ impl View {
                     td { form method="post" action="/cluster/certificate" {
                         (self.csrf())
                         input type="hidden" name="kept" value=(one.node);
-                        button.button aria-label={ "Use it here: that of " (one.node) } { "Use it here" }
+                        button.button aria-label={ "Use on this node: certificate of " (one.node) } { "Use on this node" }
                     } }
                 } } }
             }
@@ -67,14 +68,14 @@ impl View {
 
 fn facts(shown: &Shown) -> Markup {
     let facts = &shown.facts;
-    let signed = if facts.self_signed { "itself alone: browsers warn" } else { "an authority" };
+    let signed = if facts.self_signed { "self-signed (browsers show a warning)" } else { "certificate authority" };
     html! {
         table {
             tbody {
-                tr { th { "Whose" } td { @if shown.given { "yours" } @else { "the machine's own" } } }
-                tr { th { "For" } td { (facts.names.join(", ")) } }
-                tr { th { "Signed by" } td { (signed) } }
-                tr { th { "Ends" } td {
+                tr { th { "Type" } td { @if shown.given { "custom" } @else { "default (generated by this node)" } } }
+                tr { th { "Host names" } td { (facts.names.join(", ")) } }
+                tr { th { "Issuer" } td { (signed) } }
+                tr { th { "Expires" } td {
                     (time_as(facts.ends, "%Y-%m-%d"))
                     @if let Some(text) = &shown.ends_soon { " " (mark_as("warning", text)) }
                 } }

@@ -1,4 +1,4 @@
-//! Settings of one agent or module on a page of its own, and one thing changed for many at once.
+//! The settings pages of agents and modules, and bulk editing of one setting for many of them.
 
 use super::layout::{Live, View};
 use super::module::module_id;
@@ -19,10 +19,10 @@ use elpis_store::{
 use maud::{Markup, html};
 use std::sync::Arc;
 
-/// Objects named before many are changed.
+/// Maximum number of objects listed in the preview of a bulk edit.
 const NAMED: usize = 12;
 
-/// What a form brings beside settings.
+/// Returns the form's fields without those named in `excluded`.
 fn without(form: &Wanted, others: &[&str]) -> Wanted {
     form.iter()
         .filter(|(name, _)| !others.contains(&name.as_str()))
@@ -64,7 +64,7 @@ fn deletion(view: &View, action: &str, what: &str, loses: &str) -> Markup {
                     label for="sure" { "Type " strong { (what) } " to confirm" }
                     input #sure name="sure" autocomplete="off" spellcheck="false" maxlength="700" required;
                 }
-                div.tools { button.button.danger disabled[!view.writable] { "Delete it" } }
+                div.tools { button.button.danger disabled[!view.writable] { "Delete permanently" } }
             }
         }
     }
@@ -82,13 +82,14 @@ async fn agent_page(
     let settings = api::agents::settings_of(&store, &row, view.now).await?;
     let modules = row.counts.total();
     let loses = format!(
-        "{} goes with {modules} modules. If it still sends files, it comes back with the next one.",
+        "This deletes {} and its {modules} modules. If the agent is still reporting, its next report \
+         will create it again.",
         row.agent.alias
     );
     let delete = deletion(view, &format!("/agents/id:{}/delete", row.agent.id), &row.agent.name, &loses);
     let body = html! { (agents::top(view, &row, "settings")) (sheet(view, AGENT, &settings, (typed, error), &delete)) };
-    // What is typed must stay.
-    Ok(view.show(&format!("Settings of {}", row.agent.alias), "Agents", &Live::Refresh(0), &body))
+    // No auto-refresh: it would discard form input.
+    Ok(view.show(&format!("{} settings", row.agent.alias), "Agents", &Live::Refresh(0), &body))
 }
 
 pub(crate) async fn agent(
@@ -111,7 +112,7 @@ pub(crate) async fn set_agent(
     Ok(match view.caller.order(&app, &SetAgents(vec![change])).await {
         Ok(done) => done::after(&view, &format!("/agents/id:{}/settings", row.agent.id), &done),
         Err(refused) => {
-            // Fields that nobody touched show what stands now.
+            // Fields that the user did not edit show their current values.
             (refused.status, agent_page(&view, &app, &key, &wanted, &refused.text).await?).into_response()
         }
     })
@@ -134,7 +135,7 @@ fn is_sure(typed: &Wanted, name: &str) -> Result<(), Refused> {
     match sure == name.trim() {
         true => Ok(()),
         false => {
-            Err(Refused::bad(format!("Nothing was deleted: {sure:?} was typed, and the name is {name:?}.")))
+            Err(Refused::bad(format!("Nothing was deleted: you entered {sure:?}, but the name is {name:?}.")))
         }
     }
 }
@@ -148,14 +149,15 @@ async fn module_page(
 ) -> Result<Response, Oops> {
     let row = api::modules::by_id(&view.caller.store(app)?, id).await?;
     let loses = match row.module.is_check() {
-        true => "The check ends, and its values go with their time.",
+        true => "The check will stop, and its samples will be deleted when their retention period ends.",
         false => {
-            "Its values go with their time. If its agent still sends it, it comes back with the next file."
+            "The module's samples will be deleted when their retention period ends. If its agent still \
+             reports the module, the next report will create it again."
         }
     };
     let delete = deletion(view, &format!("/modules/{id}/delete"), &row.module.name, loses);
     let body = html! { (module::top(view, &row, "settings")) (sheet(view, MODULE, &row.module, (typed, error), &delete)) };
-    Ok(view.show(&format!("Settings of {}", row.module.name), "Agents", &Live::Refresh(0), &body))
+    Ok(view.show(&format!("{} settings", row.module.name), "Agents", &Live::Refresh(0), &body))
 }
 
 pub(crate) async fn module(
@@ -178,7 +180,7 @@ pub(crate) async fn set_module(
     }
     let (wanted, stands) = form::changed(&typed);
     let change = Change { id, wanted: wanted.clone(), stands, give_back: Vec::new() };
-    // The limits have a form on the module's own page, too.
+    // The module's main page has a threshold form that also posts here.
     let settings = format!("/modules/{id}/settings");
     let back = typed.get("back").map_or(settings.as_str(), |back| inside(Some(back)));
     Ok(match view.caller.order(&app, &SetModules(vec![change])).await {
@@ -189,7 +191,7 @@ pub(crate) async fn set_module(
     })
 }
 
-/// Limits as the module's page takes them to try them.
+/// Returns the query string that makes the module's page preview the entered thresholds.
 fn tried(typed: &Wanted) -> String {
     let limits = ["warning", "critical", "values_in_a_row"].into_iter();
     let parts = limits.filter_map(|name| Some(format!("{name}={}", encoded(typed.get(name)?))));
@@ -208,10 +210,10 @@ pub(crate) async fn delete_module(
     Ok(done::with(&format!("/agents/id:{}", row.module.agent), "deleted"))
 }
 
-/// Objects that one thing is changed for.
+/// The objects that a bulk edit applies to.
 struct Many<Id> {
     ids: Vec<Id>,
-    /// Fields that name them again, and what they are.
+    /// Hidden form fields that identify the same objects in the next request.
     names: Vec<(String, String)>,
     said: String,
 }
@@ -222,29 +224,29 @@ fn value<'a>(pairs: &'a Pairs, name: &str) -> &'a str {
     pairs.iter().find(|(of, _)| of == name).map_or("", |(_, value)| value.trim())
 }
 
-/// Those that were marked in a list.
+/// Returns the objects that were selected in a list, if any.
 fn marked<Id>(pairs: &Pairs, what: &str, of: fn(u32) -> Id) -> Option<Many<Id>> {
     let ids = pairs.iter().filter(|(name, _)| name == "id").filter_map(|(_, id)| id.parse().ok());
     let ids: Vec<u32> = ids.collect();
     let names = ids.iter().map(|id| ("id".to_owned(), id.to_string())).collect();
-    let said = format!("{} marked {what}", ids.len());
+    let said = format!("{} selected {what}", ids.len());
     (!ids.is_empty()).then(|| Many { ids: ids.into_iter().map(of).collect(), names, said })
 }
 
-/// Marked ones, else all that `name` finds.
+/// Returns the selected modules or, if none are selected, all that match the `name` and `agent` parameters.
 async fn many_modules(store: &Store, pairs: &Pairs) -> Result<Many<ModuleId>, Refused> {
     if let Some(marked) = marked(pairs, "modules", ModuleId) {
         return Ok(marked);
     }
     let (name, agent) = (value(pairs, "name"), value(pairs, "agent"));
     if name.is_empty() && agent.is_empty() {
-        return Err(Refused::bad("Mark some modules first, or name them."));
+        return Err(Refused::bad("Select some modules first, or specify a name."));
     }
     let found =
         store.find_modules(&Like { name: name.to_owned(), agent: agent.to_owned(), kind: None }).await?;
     let names =
         [("name", name), ("agent", agent)].map(|(of, value)| (of.to_owned(), value.to_owned())).to_vec();
-    let of = if agent.is_empty() { String::new() } else { format!(" of {agent}") };
+    let of = if agent.is_empty() { String::new() } else { format!(" on {agent}") };
     let said = format!("{} modules named {name}{of}", found.len());
     Ok(Many { ids: found.into_iter().map(|(id, ..)| id).collect(), names, said })
 }
@@ -255,7 +257,7 @@ async fn many_agents(store: &Store, pairs: &Pairs) -> Result<Many<AgentId>, Refu
     }
     let name = value(pairs, "name");
     if name.is_empty() {
-        return Err(Refused::bad("Mark some agents first, or name them."));
+        return Err(Refused::bad("Select some agents first, or specify a name."));
     }
     let found = store.find_agents(name).await?;
     let said = format!("{} agents named {name}", found.len());
@@ -263,7 +265,8 @@ async fn many_agents(store: &Store, pairs: &Pairs) -> Result<Many<AgentId>, Refu
     Ok(Many { ids: found.into_iter().map(|(id, _)| id).collect(), names, said })
 }
 
-/// What is typed for all, then what it would change, then it is done: with two buttons and no dialog.
+/// Renders the bulk edit form, with a preview of the changes if `preview` is set. Previewing and applying are
+/// two buttons, so there is no confirmation dialog.
 fn many_page<T, Id>(
     view: &View,
     settings: &'static [Setting<T>],
@@ -273,7 +276,7 @@ fn many_page<T, Id>(
 ) -> Response {
     let error = tried.as_ref().and_then(|tried| tried.as_ref().err()).map_or("", |error| *error);
     let body = html! {
-        div.head { h1 { "Change a setting" } span.sub { "of " (many.said) } }
+        div.head { h1 { "Bulk edit" } span.sub { "for " (many.said) } }
         section.panel.sheet {
             form.pad method="post" {
                 (form::summary(settings, error))
@@ -282,13 +285,13 @@ fn many_page<T, Id>(
                 (form::one_for_all(settings, typed))
                 @if let Some(Ok(touched)) = &tried { (would_change(touched)) }
                 div.tools {
-                    button.button.main name="order" value="change" disabled[!view.writable] { "Change all " (many.ids.len()) }
-                    button.button name="order" value="try" { "Show what it would change" }
+                    button.button.main name="order" value="change" disabled[!view.writable] { "Apply to all " (many.ids.len()) }
+                    button.button name="order" value="try" { "Preview changes" }
                 }
             }
         }
     };
-    view.show("Change a setting", "Agents", &Live::Refresh(0), &body)
+    view.show("Bulk edit", "Agents", &Live::Refresh(0), &body)
 }
 
 fn would_change(touched: &[Touched]) -> Markup {
@@ -308,7 +311,7 @@ fn typed_in(pairs: &Pairs) -> Wanted {
     without(&pairs.iter().cloned().collect(), &["csrf", "id", "name", "agent"])
 }
 
-/// The one setting that was chosen.
+/// Returns the selected setting with its new value.
 fn one_setting(typed: &Wanted) -> Wanted {
     let get = |name: &str| typed.get(name).cloned().unwrap_or_default();
     [(get("setting"), get("value"))].into()
@@ -354,7 +357,7 @@ pub(crate) async fn set_agents(
     Ok(carry_out(&view, &app, "/agents", &order, (AGENT, &many, &typed)).await)
 }
 
-/// Does it for all and goes back to their list, or shows what it would change.
+/// Applies a bulk edit and redirects to `list_url`, or renders a preview if the user requested one.
 async fn carry_out<C: Command, T, Id>(
     view: &View,
     app: &App,

@@ -1,43 +1,45 @@
-//! Adding a network check.
+//! The form for adding a network check.
 
 use super::layout::{Live, View};
 use super::mark_as;
 use axum::response::Response;
 use maud::html;
 
-/// What a person may write, and what it finds out.
+/// Example checks, each with a description of what it measures.
 const KINDS: [(&str, &str); 8] = [
-    ("ping 10.0.0.1", "whether it is reachable; latency 10.0.0.1: in how many ms"),
-    ("ping 10.0.0.1 packets 5", "down only when all 5 requests are lost; usual are 2"),
-    ("tcp mail:25 retries 3", "down only when 4 connections in a row fail; usual are 2"),
-    ("tcp mail:25", "whether it takes connections"),
-    ("tcp web:80 send \"GET / HTTP/1.0^M^M\" expect \"200 OK\"", "whether it answers so"),
-    ("udp 10.0.0.1:53 send x", "whether anything answers"),
-    ("snmp 10.0.0.1 1.3.6.1.2.1.1.3.0 public", "a number; snmp-rate: its growth a second, snmp-text: a text"),
-    ("tcp-number 10.0.0.1:7000 send \"GET temperature^M\"", "the answer as a number; tcp-text: as a text"),
+    ("ping 10.0.0.1", "whether the host is reachable; latency 10.0.0.1: its round-trip time in ms"),
+    ("ping 10.0.0.1 packets 5", "down only if all 5 packets are lost (default: 2 packets)"),
+    ("tcp mail:25 retries 3", "down only if 4 consecutive connection attempts fail (default: 2 attempts)"),
+    ("tcp mail:25", "whether the port accepts connections"),
+    ("tcp web:80 send \"GET / HTTP/1.0^M^M\" expect \"200 OK\"", "whether the response contains the expected text"),
+    ("udp 10.0.0.1:53 send x", "whether there is any response"),
+    ("snmp 10.0.0.1 1.3.6.1.2.1.1.3.0 public", "a numeric value; snmp-rate: its increase per second; snmp-text: a text value"),
+    ("tcp-number 10.0.0.1:7000 send \"GET temperature^M\"", "the response as a number; tcp-text: as text"),
 ];
 
 impl View {
-    /// `check` and `agent`: as they were typed; `error`: why no check was added, or empty.
+    /// Renders the "Add a check" page. `check` and `agent` are the entered values. `error` is the reason why
+    /// the check was not added, or empty.
     pub(crate) fn add_check(&self, check: &str, agent: &str, error: &str) -> Response {
         let body = html! {
-            div.head { h1 { "Add a check" } a href="/agents" { "back to the agents" } }
+            div.head { h1 { "Add a check" } a href="/agents" { "Back to agents" } }
             section.panel.account {
-                header { h2 { "From the cluster, over the network" } span.muted { "whichever node has the work does it" } }
+                header { h2 { "Network check" } span.muted { "runs on whichever node is assigned to it" } }
                 form.pad method="post" action="/checks/add" {
                     @if !error.is_empty() { p.error role="alert" { (mark_as("critical", "")) " " (error) } }
                     (self.csrf())
-                    label { "What" input type="text" name="check" value=(check) placeholder="ping 10.0.0.1" maxlength="2000" required autocomplete="off" spellcheck="false"; }
-                    label { "Agent that gets it (nothing: the one called as the target, made if missing)" input type="text" name="agent" value=(agent) maxlength="255" autocomplete="off" spellcheck="false"; }
-                    button.button.main { "Add it" }
+                    label { "Check" input type="text" name="check" value=(check) placeholder="ping 10.0.0.1" maxlength="2000" required autocomplete="off" spellcheck="false"; }
+                    label { "Agent (optional; defaults to an agent named after the target, which is created if \
+                     necessary)" input type="text" name="agent" value=(agent) maxlength="255" autocomplete="off" spellcheck="false"; }
+                    button.button.main { "Add check" }
                 }
             }
-            section.panel { div.scroll { table { thead { tr { th { "Written so" } th { "it finds out" } } }
+            section.panel { div.scroll { table { thead { tr { th { "Example" } th { "Result" } } }
                 tbody { @for (text, what) in KINDS { tr { td.mono { (text) } td { (what) } } } } } } }
-            p.muted { "The same by command: " code { "elpis check add \"ping 10.0.0.1\"" } ", many at once with " code { "--from FILE" }
-                ", and by " code { "POST /api/v1/checks" } "." }
+            p.muted { "CLI: " code { "elpis check add \"ping 10.0.0.1\"" } ", or " code { "--from FILE" }
+                " to add many at once. API: " code { "POST /api/v1/checks" } "." }
         };
-        // What is typed must stay.
+        // No auto-refresh: it would discard form input.
         self.show("Add a check", "Agents", &Live::Refresh(0), &body)
     }
 }

@@ -1,4 +1,5 @@
-//! The cluster, live: nodes, leases, shards, moves, failovers with their measured milliseconds. Needs no database.
+//! The live Cluster page: nodes, leases, shards, shard moves, and failovers with their measured timings.
+//! Works without the database.
 
 mod database;
 
@@ -13,7 +14,7 @@ use elpis_node_api::LinkError;
 use maud::{Markup, html};
 use std::sync::Arc;
 
-/// Failovers and events shown.
+/// Maximum number of failovers and events to show.
 const NEWEST: usize = 12;
 
 pub(crate) async fn show(State(app): State<Arc<App>>, view: View) -> Response {
@@ -22,13 +23,13 @@ pub(crate) async fn show(State(app): State<Arc<App>>, view: View) -> Response {
     view.show("Cluster", "Cluster", &Live::Stream("/live/cluster"), &part)
 }
 
-/// The live part of the page.
+/// Renders the part of the page that is updated live.
 pub(crate) fn body(status: Result<&Status, &LinkError>, now_ms: i64, may_change: bool) -> Markup {
     let status = match status {
         Ok(status) => status,
         Err(error) => {
             return html! {
-                div.head { h1 { "The node agent does not answer" } }
+                div.head { h1 { "The node daemon is not responding" } }
                 p.note.bad { (error) }
             };
         }
@@ -46,7 +47,7 @@ pub(crate) fn body(status: Result<&Status, &LinkError>, now_ms: i64, may_change:
                 @if may_change {
                     a.button href="/cluster/update" { "Update" }
                     a.button href="/cluster/accept" { "Add a node" }
-                    a.button href="/cluster/orders" { "Orders" }
+                    a.button href="/cluster/orders" { "Actions" }
                 }
             }
         }
@@ -55,21 +56,21 @@ pub(crate) fn body(status: Result<&Status, &LinkError>, now_ms: i64, may_change:
         (tell(status))
         div.stack {
             @if !status.waiting.is_empty() || status.accept.is_some() {
-                section.panel { header { h2 { "Machines that wait to be let in" } span.muted { "as they say themselves on this network" } }
+                section.panel { header { h2 { "Machines waiting to join" } span.muted { "as announced by the machines on this network" } }
                     (accept::waiting(status)) }
             }
-            section.panel { header { h2 { "Nodes" } span.muted { "asked: " (asked(status)) } } (nodes(status)) }
+            section.panel { header { h2 { "Nodes" } span.muted { "viewed from " (asked(status)) } } (nodes(status)) }
             section.panel {
-                header { h2 { "Failovers" } span.muted { "time since the last sign of life of the lost node" } }
+                header { h2 { "Failovers" } span.muted { "times are measured from the failed node's last heartbeat" } }
                 (failovers(&status.failovers, now_ms / 1000))
             }
             @if status.database.primary.is_some() {
                 section.panel {
-                    header { h2 { "The database's primary" } span.muted { "time since the master began to replace it" } }
+                    header { h2 { "Primary database changes" } span.muted { "times are measured from when the master started the change" } }
                     (database::moves(status, now_ms / 1000))
                 }
             }
-            section.panel { header { h2 { "What this node noted" } } (events(&status.events, now_ms / 1000)) }
+            section.panel { header { h2 { "Node log" } } (events(&status.events, now_ms / 1000)) }
         }
     }
 }
@@ -87,53 +88,54 @@ fn tell(status: &Status) -> Markup {
     let owned = if status.shards.owned < status.shards.total { "critical" } else { "normal" };
     html! {
         dl.tell {
-            div { dt { "Survival" } dd { (mark_as(state, &can_lose(status.can_lose))) small { (status.reason) } } }
+            div { dt { "Fault tolerance" } dd { (mark_as(state, &can_lose(status.can_lose))) small { (status.reason) } } }
             div { dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) small { (master(status)) } } }
-            div { dt { "Work" } dd {
+            div { dt { "Shards" } dd {
                 (mark_as(owned, &format!("{} of {}", status.shards.owned, status.shards.total)))
-                small { "shards owned under a live lease" @if status.moves > 0 { ", " (status.moves) " moving" } }
+                small { "owned by a node with a valid lease" @if status.moves > 0 { ", " (status.moves) " moving" } }
             } }
             @if let Some(profile) = &status.profile {
-                div { dt { "Profile" } dd { (profile.wanted) small { (timing(profile)) } } }
+                div { dt { "Timing profile" } dd { (profile.wanted) small { (timing(profile)) } } }
             }
             div { dt { "Database" } dd {
                 @if let Some(primary) = &status.database.primary { (primary) " " }
                 (database::tell(&status.database))
             } }
             @for (address, node) in &status.addresses {
-                div { dt { "Address" } dd { (address) small { "virtual, given to " @if node.is_empty() { "nobody yet" } @else { (node) } } } }
+                div { dt { "Virtual IP" } dd { (address) small { "assigned to " @if node.is_empty() { "no node yet" } @else { (node) } } } }
             }
         }
     }
 }
 
-/// How far a change of the profile is, or what the machines would fit.
+/// Describes the progress of a timing profile change or, if there is none, the profile that the measured
+/// headroom allows.
 fn timing(profile: &Profile) -> String {
     if !profile.settled {
         return match profile.waits.as_str() {
-            "" => format!("a change is on; leases count by {}", profile.claim),
-            waits => format!("a change is on; leases count by {}; waits for {waits}", profile.claim),
+            "" => format!("change in progress; leases follow the {} profile", profile.claim),
+            waits => format!("change in progress; leases follow the {} profile; waiting for {waits}", profile.claim),
         };
     }
     match profile.fits.as_str() {
         "" => String::new(),
-        fits => format!("what the machines leave fits {fits}"),
+        fits => format!("the measured headroom allows the {fits} profile"),
     }
 }
 
-/// What is to be said of the master, or of there being none.
+/// Describes the master's role, or why there is no master.
 fn master(status: &Status) -> String {
     let Some(line) = &status.majority else {
         let says = match status.master {
-            Some(_) => "gives out leases and work",
-            None => "an election is on, or most nodes are gone",
+            Some(_) => "grants leases and assigns work",
+            None => "an election is in progress, or most nodes are down",
         };
         return says.to_owned();
     };
     let since = time_as(line.since / 1000, "%Y-%m-%d %H:%M:%S");
-    let mut text = format!("{}; no master heard since {since}", line.text);
+    let mut text = format!("{}; no contact with a master since {since}", line.text);
     if !line.command.is_empty() {
-        text.push_str(&format!("; if they are lost for good, on {}: {}", line.on, line.command));
+        text.push_str(&format!("; if they are permanently lost, run on {}: {}", line.on, line.command));
     }
     text
 }
@@ -150,15 +152,15 @@ fn state(node: &Node) -> Markup {
 
 fn nodes(status: &Status) -> Markup {
     if status.nodes.is_empty() {
-        return html! { div.empty { strong { "No nodes yet" } "This node is in no cluster: " code { "elpis cluster init" } " makes one, " code { "elpis join" } " enters one." } };
+        return html! { div.empty { strong { "No nodes yet" } "This node is not part of a cluster. Run " code { "elpis cluster init" } " to create one, or " code { "elpis join" } " to join one." } };
     }
     let managed = status.database.primary.is_some();
     html! {
         div.scroll tabindex="0" role="region" aria-label="Nodes" { table {
-            thead { tr { th { "State" } th { "Node" } th { "Part" } th { "Lease" } th { "Shards" } th { "Checks of" } @if managed { th { "Database" } th { "Disk" } } th { "Servers" } th.num { "Session" } th { "Address" } } }
+            thead { tr { th { "State" } th { "Node" } th { "Role" } th { "Lease" } th { "Shards" } th { "Shards probed" } @if managed { th { "Database" } th { "Disk" } } th { "Services" } th.num { "Session" } th { "Address" } } }
             tbody { @for node in &status.nodes { tr data-node=(node.name) {
                 td { (state(node)) }
-                td.name { strong { (node.name) } " " span.muted { "id " (node.id) } }
+                td.name { strong { (node.name) } " " span.muted { "ID " (node.id) } }
                 td.nowrap { @if status.master.as_deref() == Some(&node.name) { strong { "master" } } @else if node.voter { "voter" } @else { "learner" } }
                 td.nowrap { (lease(node)) }
                 td.nowrap { (meter(node.shards, status.shards.total)) (node.shards) }
@@ -172,10 +174,11 @@ fn nodes(status: &Status) -> Markup {
     }
 }
 
-/// In tenths of a second: a number that changes with each look says nothing.
+/// Renders whether a node holds a valid lease. The remaining time is omitted, because it changes with every
+/// update.
 fn lease(node: &Node) -> Markup {
     match node.lease_ms_left {
-        ms if ms > 0 => mark_as("normal", "held"),
+        ms if ms > 0 => mark_as("normal", "valid"),
         _ if node.state == "up" || node.state == "draining" => mark_as("critical", "none"),
         _ => html! { span.muted { "none" } },
     }
@@ -186,14 +189,14 @@ fn meter(n: u64, of: u64) -> Markup {
     html! { svg.share.meter viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" { rect.own x="0" y="0" width=(format!("{wide:.1}")) height="8" {} } }
 }
 
-/// What it does without, and what it cannot do.
+/// Renders a node's disabled roles, and the reasons why it is unhealthy or cannot run checks.
 fn lacks(node: &Node) -> Markup {
     let off = |role: &str| node.roles_off.iter().any(|off| off == role);
     html! {
-        @if !node.roles_off.is_empty() { div.muted { "switched off: " (node.roles_off.join(", ")) } }
-        @if !node.unfit.is_empty() { div.stale { "unfit: " (node.unfit) } }
+        @if !node.roles_off.is_empty() { div.muted { "disabled roles: " (node.roles_off.join(", ")) } }
+        @if !node.unfit.is_empty() { div.stale { "unhealthy: " (node.unfit) } }
         @if !node.cannot_probe.is_empty() && !off("network-server") && node.cannot_probe != node.unfit {
-            div.stale { "runs no checks: " (node.cannot_probe) }
+            div.stale { "cannot run checks: " (node.cannot_probe) }
         }
     }
 }
@@ -201,7 +204,7 @@ fn lacks(node: &Node) -> Markup {
 fn services(node: &Node) -> Markup {
     let up = node.services.values().filter(|state| *state == "up").count();
     html! {
-        @if node.services.is_empty() { span.muted { "not known" } }
+        @if node.services.is_empty() { span.muted { "unknown" } }
         @else if up == node.services.len() { (mark_as("normal", &format!("all {up} up"))) }
         @else { div.services { @for (name, state) in &node.services {
             @let mark = match state.as_str() { "up" => "normal", "starting" => "not_init", "hung" => "warning", _ => "critical" };
@@ -212,15 +215,15 @@ fn services(node: &Node) -> Markup {
 
 fn failovers(list: &[Failover], now: i64) -> Markup {
     if list.is_empty() {
-        return html! { div.empty { strong { "No failover since this cluster began" } "When a node is lost, its course stands here in milliseconds." } };
+        return html! { div.empty { strong { "No failovers yet" } "When a node fails, a timeline of the failover appears here." } };
     }
     let longest = list.iter().take(NEWEST).filter_map(end_ms).max().unwrap_or(0).max(3000);
     html! { ol.timeline { @for one in list.iter().take(NEWEST) { li data-lost=(one.node) {
         div.what {
-            strong { (one.node) " lost" }
+            strong { (one.node) " failed" }
             span.muted { (when(now, one.at / 1000)) " ago, at " (time_as(one.at / 1000, "%Y-%m-%d %H:%M:%S")) }
             span { (one.moved) " shards moved" }
-            @if let Some(n) = one.missed { span { (n) " slots missed" } }
+            @if let Some(n) = one.missed { span { (n) " scheduled runs missed" } }
             @if let Some(n) = one.recorded_twice { @if n > 0 { (mark_as("critical", &format!("{n} recorded twice"))) } @else { span { "0 recorded twice" } } }
             @if !one.reason.is_empty() { span.muted { (one.reason) } }
         }
@@ -232,7 +235,8 @@ fn end_ms(one: &Failover) -> Option<i64> {
     one.first_result_ms.or(one.reassigned_ms).or(Some(one.detected_ms))
 }
 
-/// Silence, decision, first result on one rail; all rails of the page have one scale.
+/// Renders a failover's detection, reassignment and first result on a timeline. All timelines on the page
+/// share one scale, which ends at `scale_ms`.
 fn course(one: &Failover, longest: i64) -> Markup {
     let x = |ms: i64| 6.0 + (ms.clamp(0, longest) as f64 / longest as f64 * 940.0).round();
     let stops: Vec<(i64, &str)> = [
@@ -245,7 +249,7 @@ fn course(one: &Failover, longest: i64) -> Markup {
     .collect();
     let say: Vec<String> = stops.iter().map(|(ms, what)| format!("{what} {ms} ms")).collect();
     let starts = std::iter::once(0).chain(stops.iter().map(|stop| stop.0));
-    // Labels of stops that lie close together stand one after another.
+    // Shift the labels of close milestones to the right so that they do not overlap.
     let mut free = 0.0_f64;
     let labels: Vec<f64> = stops
         .iter()
@@ -273,7 +277,7 @@ fn course(one: &Failover, longest: i64) -> Markup {
 
 fn events(list: &[Event], now: i64) -> Markup {
     if list.is_empty() {
-        return html! { div.empty { "Nothing out of the ordinary." } };
+        return html! { div.empty { "No log entries." } };
     }
     html! { div.scroll { table { tbody { @for event in list.iter().take(NEWEST) { tr {
         td.nowrap.muted { (when(now, event.at_ms / 1000)) }
@@ -301,18 +305,18 @@ mod tests {
         let mut status = Status { state: "member".into(), nodes: vec![node], ..Status::default() };
         let said = |status: &Status| body(Ok(status), 0, true).into_string();
         let page = said(&status);
-        for words in ["switched off: console", "runs no checks: network-server is &lt;down&gt;", "</svg>9"] {
+        for words in ["disabled roles: console", "cannot run checks: network-server is &lt;down&gt;", "</svg>9"] {
             assert!(page.contains(words), "{words}: {page}");
         }
         status.nodes[0].roles_off = vec!["network-server".into()];
-        assert!(!said(&status).contains("runs no checks"), "that is by order");
+        assert!(!said(&status).contains("cannot run checks"), "a disabled network server is not reported as a fault");
     }
 
     #[test]
     fn a_lost_majority_is_said_with_the_way_out() {
         let mut status = Status { state: "member".into(), ..Status::default() };
         let said = |status: &Status| body(Ok(status), 0, true).into_string();
-        assert!(said(&status).contains("an election is on"));
+        assert!(said(&status).contains("an election is in progress"));
         status.majority = Some(Majority {
             text: "no majority: n<1> does not answer".into(),
             since: 1_000,
@@ -320,7 +324,7 @@ mod tests {
             command: "elpis cluster recover --survivors n2".into(),
         });
         let page = said(&status);
-        for words in ["n&lt;1&gt; does not answer", "on n2: elpis cluster recover --survivors n2"] {
+        for words in ["n&lt;1&gt; does not answer", "run on n2: elpis cluster recover --survivors n2"] {
             assert!(page.contains(words), "{words}: {page}");
         }
         status.state = "given-up".into();

@@ -1,4 +1,5 @@
-//! What the page before has done, said on the one that follows; a change of settings can be taken back from there.
+//! Flash messages: the confirmation of an action, shown on the page that follows the redirect. The
+//! confirmation of a settings change has an Undo button.
 
 use super::layout::View;
 use crate::access::sign_in::{Filled, inside, redirect};
@@ -12,41 +13,44 @@ use serde::Deserialize;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-/// Characters of a confirmation that travels in a URL.
+/// Maximum length of a confirmation that is passed in a URL, in characters.
 const MAX_TEXT_LEN: usize = 500;
 
-/// Words for what was done; an address names them by their first.
+/// The predefined confirmations: the key used in the URL, and the text.
 const WORDS: [(&str, &str); 15] = [
-    ("same", "Nothing was changed: all was so already."),
+    ("same", "No changes to save."),
     ("saved", "Saved."),
     ("deleted", "Deleted."),
-    ("run", "The check runs now. Its result is here in a moment."),
-    ("job", "The job begins in a few seconds."),
-    ("purging", "The job purge deletes them now, in small steps."),
-    ("undone", "Undone: all is as it was before."),
-    ("undone-but", "Undone, but for passwords and communities: those stay as they are now."),
+    ("run", "The check is running. Its result will appear here in a moment."),
+    ("job", "The job will start in a few seconds."),
+    ("purging", "The purge job is now deleting the data in small batches."),
+    ("undone", "The change was undone."),
+    ("undone-but", "The change was undone, except for passwords and SNMP communities, which keep their current values."),
     ("added", "Added."),
-    ("acknowledged", "Acknowledged: nobody else is told until it is over or gets worse."),
-    ("released", "Handed back."),
-    ("ended", "Ended. Problems that are still open are notified now."),
-    ("resent", "It is sent again. How it went is here in a moment."),
-    ("dismissed", "Dismissed: nobody has to hear of it any more."),
-    ("tested", "A test message is on its way. How it went is here in a moment."),
+    ("acknowledged", "Acknowledged. Notifications stop until the problem is resolved or gets worse."),
+    ("released", "Acknowledgement removed."),
+    ("ended", "Downtime ended. Notifications will now be sent for problems that are still open."),
+    ("resent", "The notification is being resent. Its status will appear here in a moment."),
+    ("dismissed", "Notification dismissed. It will not be sent."),
+    ("tested", "A test notification is being sent. Its status will appear here in a moment."),
 ];
 
-/// An order that was just carried out.
+/// The confirmation of an action that has just been executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Done {
-    /// A change that this row of the audit can take back, of so many objects. The seal says that it was done here.
+    /// A change to `objects` objects that the audit record `id` can undo. The signature proves that it was
+    /// made in this session.
     Changed { id: u64, objects: u32, seal: u64 },
-    /// A confirmation with its own text. The seal keeps a link from putting words on a page.
+    /// A confirmation with custom text. The signature prevents a crafted link from injecting text into a
+    /// page.
     Text { text: String, seal: u64 },
-    /// Anything else, by its place in the words.
+    /// A predefined confirmation, as an index into `MESSAGES`.
     Said(usize),
 }
 
 impl Done {
-    /// As an address brings it: `done=saved`, `done=12.3.SEAL`, `done=SEAL-HEX`.
+    /// Parses the flash message in a query string: `done=saved`, `done=12.3.SIGNATURE` or
+    /// `done=SIGNATURE-HEX`.
     pub(super) fn in_query(query: &str) -> Option<Done> {
         let said = query.split('&').find_map(|part| part.strip_prefix("done="))?;
         if let Some((Ok(seal), text)) = said.split_once('-').map(|(seal, text)| (seal.parse(), text)) {
@@ -72,7 +76,7 @@ impl Done {
             }
             Done::Changed { id, objects, seal } => html! {
                 form.note.info.tools method="post" action="/undo" role="status" {
-                    span { "Saved" @if objects > 1 { ", " (objects) " of them" } "." }
+                    span { "Saved" @if objects > 1 { ", " (objects) " items updated" } "." }
                     @if view.may_change() && seal == view.person.token.seal(id) {
                         (view.csrf())
                         input type="hidden" name="id" value=(id);
@@ -85,7 +89,7 @@ impl Done {
     }
 }
 
-/// Back to a page, which says what came of an order that changed settings.
+/// Redirects to a page, which confirms a settings change and offers to undo it if possible.
 pub(crate) fn after<T>(view: &View, page: &str, done: &Ordered<T>) -> Response {
     let said = match done.undo() {
         Some(id) => format!("{id}.{}.{}", done.touched.len(), view.person.token.seal(id)),
@@ -95,7 +99,7 @@ pub(crate) fn after<T>(view: &View, page: &str, done: &Ordered<T>) -> Response {
     with(page, &said)
 }
 
-/// Back to a page, which says this.
+/// Redirects to a page with `value` as its `done` parameter, such as the key of a predefined confirmation.
 pub(crate) fn with(page: &str, said: &str) -> Response {
     let sign = if page.contains('?') { '&' } else { '?' };
     redirect(&format!("{page}{sign}done={said}"))
@@ -123,7 +127,7 @@ fn seal_text(view: &View, text: &str) -> u64 {
     view.person.token.seal(hasher.finish())
 }
 
-/// Back to a page of settings, which says whether anything is another now.
+/// Redirects to a settings page, which states whether anything changed.
 pub(crate) fn settled<D>(page: &str, done: &Ordered<D>) -> Response {
     with(page, if done.touched.is_empty() { "same" } else { "saved" })
 }

@@ -1,4 +1,4 @@
-//! Planned downtimes: listed, planned, ended.
+//! The Downtimes page: lists, schedules and ends downtimes.
 
 use super::layout::{Live, View};
 use super::{Oops, done, mark_as, short};
@@ -18,7 +18,7 @@ use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use std::sync::Arc;
 
-/// Suggested durations; any other can be typed.
+/// Suggested durations; the field accepts any other too.
 const LENGTHS: [&str; 5] = ["30 min", "2 h", "8 h", "1 d", "7 d"];
 
 pub(crate) async fn list(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {
@@ -28,21 +28,21 @@ pub(crate) async fn list(view: View, State(app): State<Arc<App>>) -> Result<Resp
     let downtimes = alerting.unwrap_or_default().downtimes;
     let body = html! {
         div.head {
-            h1 { "Downtimes" } span.sub { "nobody is told meanwhile; values are still recorded" }
-            @if view.may_change() { div.tools.end { a.button.main href="/downtimes/new" data-dialog { "Plan a downtime" } } }
+            h1 { "Downtimes" } span.sub { "notifications are suppressed, but samples are still recorded" }
+            @if view.may_change() { div.tools.end { a.button.main href="/downtimes/new" data-dialog { "Schedule downtime" } } }
         }
         section.panel {
-            @if downtimes.is_empty() { div.empty { strong { "No downtime is planned" } "While something is worked on, alerts can be held back." } }
+            @if downtimes.is_empty() { div.empty { strong { "No downtimes scheduled" } "Schedule a downtime to suppress notifications during maintenance." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Downtimes" { table {
-                thead { tr { th { "Now" } th { "Downtime" } @if view.may_change() { th { span.vh { "End" } } } } }
+                thead { tr { th { "Status" } th { "Downtime" } @if view.may_change() { th { span.vh { "Actions" } } } } }
                 tbody { @for one in &downtimes { tr {
                     td { (state(one, view.now, &zone)) }
                     td.text {
                         strong { (what(one, group_of(one, &groups))) } br;
                         (one.describe(view.now, &zone)) br;
-                        span.muted { "By " (one.user) @if !one.name.is_empty() { ": " (short(&one.name, 200)) } }
+                        span.muted { "Scheduled by " (one.user) @if !one.name.is_empty() { ": " (short(&one.name, 200)) } }
                     }
-                    @if view.may_change() { td { form method="post" action={"/downtimes/" (one.id) "/end"} { (view.csrf()) button.button disabled[!view.writable] { @if one.active_until(view.now, &zone).is_some() { "End it" } @else { "Delete" } } } } }
+                    @if view.may_change() { td { form method="post" action={"/downtimes/" (one.id) "/end"} { (view.csrf()) button.button disabled[!view.writable] { @if one.active_until(view.now, &zone).is_some() { "End now" } @else { "Delete" } } } } }
                 } } }
             } } }
         }
@@ -53,14 +53,14 @@ pub(crate) async fn list(view: View, State(app): State<Arc<App>>) -> Result<Resp
 fn state(one: &Downtime, now: i64, zone: &TimeZone) -> Markup {
     match one.active_until(now, zone) {
         Some(_) => mark_as("held", "active"),
-        None if one.from > now || !one.cron.is_empty() => mark_as("not_init", "planned"),
-        None => mark_as("normal", "over"),
+        None if one.from > now || !one.cron.is_empty() => mark_as("not_init", "scheduled"),
+        None => mark_as("normal", "ended"),
     }
 }
 
 fn what(one: &Downtime, group: &str) -> String {
     let agents = if one.scope.agents.is_empty() { "all agents" } else { &one.scope.agents };
-    let of = if group.is_empty() { String::new() } else { format!(" of {group}") };
+    let of = if group.is_empty() { String::new() } else { format!(" in {group}") };
     match one.scope.modules.as_str() {
         "" => format!("{agents}{of}"),
         modules => format!("{modules} on {agents}{of}"),
@@ -71,7 +71,7 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
     let store = view.caller.store(app)?;
     let (groups, zone) = tokio::try_join!(store.groups(), store.time_zone())?;
     let start_hint = format!(
-        "Empty = now. For example +2h, sat 22:00 or 2026-12-26 22:00. Times are in {}.",
+        "Leave empty to start now. Examples: +2h, sat 22:00, 2026-12-26 22:00. Times are in {}.",
         zone_name(&zone)
     );
     let get = |name: &str| typed.get(name).map_or("", String::as_str);
@@ -80,14 +80,14 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
     };
     let body = html! {
         form.panel.sheet method="post" action="/downtimes/new" aria-labelledby="plan" {
-            header { h1 #plan { "Plan a downtime" } }
+            header { h1 #plan { "Schedule downtime" } }
             div.pad {
                 (view.csrf())
-                @if !error.is_empty() { p.note.bad role="alert" { strong { "Not planned. " } (error) } }
-                (text("d-agent", "agent", "Agents", "Names; * stands for anything."))
-                (text("d-module", "module", "Modules", "Only these; empty = all of them."))
+                @if !error.is_empty() { p.note.bad role="alert" { strong { "Not scheduled. " } (error) } }
+                (text("d-agent", "agent", "Agents", "Agent names. Use * as a wildcard."))
+                (text("d-module", "module", "Modules", "Module names. Leave empty for all modules."))
                 div.field { label for="d-group" { "Group" } select #d-group name="group" {
-                    option value="" { "any group" }
+                    option value="" { "Any group" }
                     @for group in &groups { option value=(group.name) selected[get("group") == group.name] { (group.name) } }
                 } }
                 (text("d-from", "from", "Start", &start_hint))
@@ -95,15 +95,16 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
                     label for="d-for" { "Duration" }
                     input #d-for name="for" value=(typed.get("for").map_or("2 h", String::as_str)) list="d-lengths" maxlength="100" autocomplete="off" required;
                     datalist #d-lengths { @for length in LENGTHS { option value=(length) {} } }
-                    small { "For example 30 min, 1h30m or 2 d." }
+                    small { "Examples: 30 min, 1h30m, 2 d." }
                 }
-                (text("d-every", "every", "Repeat", "Empty = once. For example daily 02:00, mon-fri 22:00, 1 02:00 (the first of each month), last 23:00 or a cron pattern."))
-                (text("d-reason", "reason", "Reason", "Shown to everybody who looks at these problems."))
+                (text("d-every", "every", "Repeat", "Leave empty for a one-time downtime. Examples: daily 02:00, mon-fri 22:00, 1 02:00 \
+                 (the first of each month), last 23:00, or a cron expression."))
+                (text("d-reason", "reason", "Reason", "Shown to everyone who views the affected problems."))
                 div.tools { button.button.main disabled[!view.writable] { "Schedule downtime" } a.button.quiet href="/" data-close { "Cancel" } }
             }
         }
     };
-    Ok(view.show("Plan a downtime", "Problems", &Live::Refresh(0), &body))
+    Ok(view.show("Schedule downtime", "Problems", &Live::Refresh(0), &body))
 }
 
 pub(crate) async fn form(

@@ -1,4 +1,5 @@
-//! The emergency login at this machine's own screen: whether there is a code for it, a new one, none any more.
+//! The Emergency login page: shows whether this machine has a login code for its local screen, and generates
+//! or revokes one.
 
 use super::layout::{Live, View};
 use super::time_as;
@@ -6,26 +7,29 @@ use axum::response::Response;
 use maud::html;
 
 impl View {
-    /// `made`: since when there is a code; `code`: the one that was made just now.
+    /// Renders the Emergency login page. `created_at` is when the current code was generated, if there is
+    /// one. `code` is set only right after generating it.
     pub(crate) fn emergency(&self, node: &str, made: Option<i64>, code: Option<&str>) -> Response {
         let body = html! {
-            div.head { h1 { "Emergency login of " (node) } a href="/cluster/orders" { "back to the orders" } }
+            div.head { h1 { "Emergency login for " (node) } a href="/cluster/orders" { "Back to actions" } }
             @if let Some(code) = code {
-                p.note role="status" { "The code is " strong.mono { (code) } ". It is shown this once: keep it where you find it when this page cannot be reached." }
+                p.note role="status" { "The code is " strong.mono { (code) } ". It is shown only once. Store it somewhere you can reach when this console is \
+                 unavailable." }
             }
             section.panel.account {
-                header { h2 { "A shell at the machine's own screen" } span.muted { "as root, for a quarter of an hour" } }
+                header { h2 { "Root shell on the machine's local screen" } span.muted { "limited to 15 minutes" } }
                 form.pad method="post" action="/cluster/emergency" {
                     (self.csrf())
                     p { @match made {
-                        Some(at) => { "There is a code since " (time_as(at, "%Y-%m-%d %H:%M")) "." }
-                        None => { "There is no code, and so no way in." }
+                        Some(at) => { "The current code was generated on " (time_as(at, "%Y-%m-%d %H:%M")) "." }
+                        None => { "No code exists, so emergency login is disabled." }
                     } }
-                    button.button.main name="order" value="make" { @if made.is_some() { "Make another code" } @else { "Make a code" } }
-                    @if made.is_some() { " " button.button name="order" value="take-back" { "Take it back" } }
+                    button.button.main name="order" value="make" { @if made.is_some() { "Generate new code" } @else { "Generate code" } }
+                    @if made.is_some() { " " button.button name="order" value="take-back" { "Revoke code" } }
                 }
             }
-            p.muted { "At the screen or serial port press " strong { "b" } " and type it. It opens one login; what is typed there is in the journal. Each machine has a code of its own. The same by API: " code { "POST /api/v1/emergency-login" } "." }
+            p.muted { "On the machine's screen or serial console, press " strong { "b" } " and enter the code. The code is valid for one login, and everything typed in the shell \
+             is recorded in the journal. Each machine has its own code. API: " code { "POST /api/v1/emergency-login" } "." }
         };
         self.show("Emergency login", "Cluster", &Live::Refresh(0), &body)
     }

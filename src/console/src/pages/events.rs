@@ -1,4 +1,4 @@
-//! What happened, newest first.
+//! The Events page: the event log, newest first.
 
 use super::layout::{Live, View};
 use super::{Oops, done, encoded, mark_as, time_as, when};
@@ -26,7 +26,7 @@ pub(crate) struct Ask {
 }
 
 impl Ask {
-    /// What is chosen, for other addresses.
+    /// Returns the active filters as query parameters to append to other URLs.
     fn way(&self) -> String {
         let part = |name: &str, value: Option<&String>| {
             value
@@ -66,15 +66,15 @@ pub(crate) async fn list(
     let older = rows.last().filter(|_| more).map(|last| format!("/events?before={}{way}", last.id));
     let body = html! {
         div.head {
-            h1 { "Events" @if let Some(agent) = &agent { " of " (agent.alias) } }
-            @if agent.is_some() { a href="/events" { "of all agents" } }
+            h1 { "Events" @if let Some(agent) = &agent { " for " (agent.alias) } }
+            @if agent.is_some() { a href="/events" { "Show events for all agents" } }
             @if ask.before.is_some() { a.end href="/events" { "Newest" } }
         }
         section.panel {
             form.pad.tools method="get" action="/events" role="search" aria-label="Events" {
                 @if let Some(agent) = &agent { input type="hidden" name="agent" value={"id:" (agent.id)}; }
-                input type="search" name="search" value=(filter.search) placeholder="Text" aria-label="Text" maxlength="200";
-                select name="kind" aria-label="Kind" { option value="" { "Any kind" } @for (word, _) in EVENT_KINDS {
+                input type="search" name="search" value=(filter.search) placeholder="Search text" aria-label="Search text" maxlength="200";
+                select name="kind" aria-label="Type" { option value="" { "Any type" } @for (word, _) in EVENT_KINDS {
                     option value=(word) selected[filter.kind == word] { (word) }
                 } }
                 select name="severity" aria-label="Severity" { option value="" { "Any severity" } @for (word, _) in EVENT_SEVERITIES {
@@ -83,15 +83,16 @@ pub(crate) async fn list(
                 button.button { "Filter" }
                 a.end href={"/api/v1/events?format=csv&limit=1000" (way)} download="events.csv" { "Save as CSV" }
             }
-            @if away { div.pad { p.note role="status" { strong { "History can't be reached. " } "Older events are missing here until it answers again." } } }
+            @if away { div.pad { p.note role="status" { strong { "The history database is unreachable. " } "Older events are missing until it is available again." } } }
             @if rows.is_empty() && !(filter.search.is_empty() && filter.severity.is_empty() && filter.kind.is_empty()) {
-                div.empty { strong { "No event matches" } "The newest 200,000 were searched. " a href="/events" { "Show all" } }
-            } @else if rows.is_empty() { div.empty { strong { "No events" } "Changes of state, new agents and bad files are recorded here." } }
+                div.empty { strong { "No matching events" } "Only the latest 200,000 events were searched. " a href="/events" { "Show all" } }
+            } @else if rows.is_empty() { div.empty { strong { "No events" } "State changes, new agents and invalid reports are recorded here." } }
             @else { (table(&view, rows)) }
             @if let Some(older) = older { nav.pager aria-label="More events" { a.button href=(older) rel="next" { "Older" } } }
         }
     };
-    // A page of the past does not move, and one that reaches into it has no need to hurry.
+    // Pages of older events do not change, so they are not refreshed. A page that needs the history database
+    // is refreshed less often.
     let live = Live::Refresh(match ask.before {
         Some(_) => 0,
         None if went_back => 60,
@@ -100,7 +101,7 @@ pub(crate) async fn list(
     Ok(view.show("Events", "Events", &live, &body))
 }
 
-/// Shape and colour of a severity.
+/// Renders an event's severity as a status badge.
 fn severity(row: &EventRow) -> Markup {
     match row.severity {
         4 | 6 => mark_as("critical", "critical"),
@@ -116,9 +117,9 @@ fn table(view: &View, rows: &[EventRow]) -> Markup {
     html! {
         @if view.may_change() { form #several method="post" action="/events/mark" { (view.csrf()) input type="hidden" name="back" value=(view.back()); } }
         div.scroll { table {
-            thead { tr { @if view.may_change() { th.mark { span.vh { "Mark" } } } th { "Time" span.less { " (UTC)" } } th { "Severity" } th { "Event" } th.less { "Agent" } th.less { "Module" } th.less.num { "Ago" } th.less { "State" } } }
+            thead { tr { @if view.may_change() { th.mark { span.vh { "Select" } } } th { "Time" span.less { " (UTC)" } } th { "Severity" } th { "Event" } th.less { "Agent" } th.less { "Module" } th.less.num { "Age" } th.less { "Status" } } }
             tbody { @for row in rows { tr {
-                @if view.may_change() { td.mark { @if !row.moved { input type="checkbox" name="id" value=(row.id) form="several" aria-label={"Mark " (super::short(&row.text, 80))}; } } }
+                @if view.may_change() { td.mark { @if !row.moved { input type="checkbox" name="id" value=(row.id) form="several" aria-label={"Select " (super::short(&row.text, 80))}; } } }
                 td.nowrap { span.less { (time_as(row.utimestamp, "%Y-%m-%d ")) } (time_as(row.utimestamp, "%H:%M")) span.less { (time_as(row.utimestamp, ":%S")) } }
                 td { (severity(row)) }
                 td.text {
@@ -128,14 +129,14 @@ fn table(view: &View, rows: &[EventRow]) -> Markup {
                 td.name.less { @if row.agent.0 > 0 && !row.agent_alias.is_empty() { a href={"/agents/id:" (row.agent)} { (row.agent_alias) } } }
                 td.name.less { @if row.module.0 > 0 && !row.module_name.is_empty() { a href={"/modules/" (row.module)} title=(row.module_name) { (row.module_name) } } }
                 td.less.num.muted { (when(now, row.utimestamp)) }
-                td.less.nowrap.muted { @match row.status { 1 => "validated", 2 => "in process", _ => "" } }
+                td.less.nowrap.muted { @match row.status { 1 => "validated", 2 => "in progress", _ => "" } }
             } } }
         } }
-        @if view.may_change() { div.several role="group" aria-label="With the marked events" {
+        @if view.may_change() { div.several role="group" aria-label="Actions for the selected events" {
             input type="text" name="note" form="several" placeholder="Note" aria-label="Note" maxlength="1000";
             button.button.main form="several" name="state" value="validated" disabled[!view.writable] { "Validate" }
-            button.button form="several" name="state" value="in_process" disabled[!view.writable] { "In process" }
-            button.button form="several" name="state" value="new" disabled[!view.writable] { "New again" }
+            button.button form="several" name="state" value="in_process" disabled[!view.writable] { "Mark in progress" }
+            button.button form="several" name="state" value="new" disabled[!view.writable] { "Mark as new" }
         } }
     }
 }
@@ -147,17 +148,17 @@ pub(crate) async fn mark(
 ) -> Result<Response, Oops> {
     let value = |name: &str| form.iter().find(|(one, _)| one == name).map_or("", |(_, value)| value);
     let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| id.parse::<u64>());
-    let ids = ids.collect::<Result<Vec<u64>, _>>().map_err(|_| Refused::bad("that is no event's id"))?;
+    let ids = ids.collect::<Result<Vec<u64>, _>>().map_err(|_| Refused::bad("invalid event ID"))?;
     let state = Some(EventState::typed(value("state")).map_err(Refused::bad)?);
     let (user, note) = (view.caller.name().to_owned(), value("note").to_owned());
     view.caller.order(&app, &MarkEvents { ids, state, user, note }).await?;
     Ok(done::with(inside(Some(value("back"))), "saved"))
 }
 
-/// A few events beside something else.
+/// Renders a compact event list for a side panel.
 pub(crate) fn brief(now: i64, rows: &[EventRow]) -> Markup {
     html! {
-        @if rows.is_empty() { div.empty { "None." } }
+        @if rows.is_empty() { div.empty { "No events." } }
         @else { table { tbody { @for row in rows { tr {
             td { (severity(row)) div { (super::short(&row.text, 160)) } }
             td.num.muted { (when(now, row.utimestamp)) }

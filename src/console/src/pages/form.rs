@@ -1,13 +1,15 @@
-//! Settings as a form: label above, hint below, an error at its field and in one summary. What was typed stays.
+//! Renders settings as a form: the label above each field, the hint below it, and an error both at its field
+//! and in a summary. Input is preserved after an error.
 
 use elpis_monitor::Wanted;
 use elpis_monitor::setting::{Setting, Typed};
 use maud::{Markup, html};
 
-/// Marks the value that a field had when the page was made.
+/// Name prefix of the hidden field that holds a setting's value at the time the page was rendered.
 const WAS: &str = "was.";
 
-/// What was typed into other fields than before, and what stood there then: somebody else may have changed it since.
+/// Returns the values of the fields that the user edited, and their original values. The original values
+/// reveal whether another user has changed a setting in the meantime.
 pub(crate) fn changed(form: &Wanted) -> (Wanted, Wanted) {
     let same = |a: &str, b: &str| a.replace("\r\n", "\n").trim() == b.replace("\r\n", "\n").trim();
     let other = form
@@ -19,19 +21,20 @@ pub(crate) fn changed(form: &Wanted) -> (Wanted, Wanted) {
         let was = form.get(&format!("{WAS}{name}"))?;
         Some(((*name).clone(), was.replace("\r\n", "\n")))
     });
-    // Nobody may read a secret, so none can be compared.
+    // Secrets are never sent to the browser, so their original values cannot be compared.
     (wanted, stood.filter(|(_, was)| was != SECRET).collect())
 }
 
-/// Stands for a secret that is there.
+/// Placeholder shown for a secret that is set.
 const SECRET: &str = "(unchanged)";
 
-/// Which setting an error is about: its words begin with the name, or have it behind what it belongs to.
+/// Returns whether an error refers to the setting `name`: the name either starts the message or follows the
+/// name of the setting's object.
 fn is_about(error: &str, name: &str) -> bool {
     error.starts_with(&format!("{name}: ")) || error.contains(&format!(": {name}: "))
 }
 
-/// Why nothing was saved, with a way to the field.
+/// Renders the reason why the form was not saved, with a link to the invalid field.
 pub(crate) fn summary<T>(settings: &'static [Setting<T>], error: &str) -> Markup {
     let field = settings.iter().find(|one| is_about(error, one.name));
     html! {
@@ -45,12 +48,13 @@ pub(crate) fn summary<T>(settings: &'static [Setting<T>], error: &str) -> Markup
     }
 }
 
-/// One field of each setting that this one has. `typed`: what somebody typed last; `error`: why it was not saved, or empty.
+/// Renders a field for each setting that applies to `object`. `input` holds the values last submitted.
+/// `error` is the reason why they were not saved, or empty.
 pub(crate) fn fields<T>(settings: &'static [Setting<T>], of: &T, typed: &Wanted, error: &str) -> Markup {
     html! { @for setting in settings.iter().filter(|one| (one.has)(of)) { (field(setting, &(setting.get)(of), typed, error)) } }
 }
 
-/// The field of one setting.
+/// Renders the form field for one setting.
 pub(crate) fn field<T>(setting: &Setting<T>, stands: &str, typed: &Wanted, error: &str) -> Markup {
     let secret = setting.typed == Typed::Secret && !stands.is_empty();
     let stands = if secret { SECRET } else { stands };
@@ -77,7 +81,7 @@ pub(crate) fn field<T>(setting: &Setting<T>, stands: &str, typed: &Wanted, error
     }
 }
 
-/// One thing for many: which setting, and its new value.
+/// Renders the fields of a bulk edit: the setting to change, and its new value.
 pub(crate) fn one_for_all<T>(settings: &'static [Setting<T>], typed: &Wanted) -> Markup {
     let chosen = typed.get("setting").map_or("", String::as_str);
     html! {
@@ -90,9 +94,9 @@ pub(crate) fn one_for_all<T>(settings: &'static [Setting<T>], typed: &Wanted) ->
         div.field {
             label for="value" { "New value" }
             input #value name="value" value=(typed.get("value").map_or("", String::as_str)) maxlength="16000" autocomplete="off" spellcheck="false" aria-describedby="value-help";
-            small #value-help { "As on the page of one of them. Yes-or-no settings take yes or no." }
+            small #value-help { "Use the same format as on the settings page. For boolean settings, enter yes or no." }
         }
-        details { summary { "What each takes" } dl.facts { @for one in settings.iter().filter(|one| one.name != "name") {
+        details { summary { "Accepted values" } dl.facts { @for one in settings.iter().filter(|one| one.name != "name") {
             dt { (one.label) } dd { (one.help) "." }
         } } }
     }

@@ -1,4 +1,4 @@
-//! What runs once in the cluster: how the last run went, when the next one is due, and a button for one now.
+//! The Jobs page: the cluster-wide jobs, each with its last result, its next run and a button to run it now.
 
 use super::layout::{Live, View};
 use super::{Oops, done, mark_as, short, time_as, when};
@@ -12,17 +12,17 @@ use elpis_store::{JobRow, JobState, RunJob};
 use maud::{Markup, html};
 use std::sync::Arc;
 
-/// A run that is late by so much has nobody who begins it.
+/// Delay in seconds after which a run is overdue, which suggests that no worker is available to start it.
 const LATE_S: i64 = 120;
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {
     let jobs = all(&view.caller, &app).await?;
     let body = html! {
-        div.head { h1 { "Jobs" } span.sub { "what runs once in the cluster" } a href="/cluster" { "back to the cluster" } }
+        div.head { h1 { "Jobs" } span.sub { "background tasks that run on one node for the whole cluster" } a href="/cluster" { "Back to cluster" } }
         section.panel {
-            @if jobs.is_empty() { div.empty { strong { "No jobs yet" } "A worker names them when the cluster gives it the first one." } }
+            @if jobs.is_empty() { div.empty { strong { "No jobs yet" } "Jobs appear once the cluster has assigned the first one to a worker." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Jobs" { table {
-                thead { tr { th { "Last run" } th { "Job" } th { "Node" } th { "Ago" } th.num { "Took" } th { "It came to" } th { "Next run (UTC)" } @if view.may_change() { th { span.vh { "Run" } } } } }
+                thead { tr { th { "Status" } th { "Job" } th { "Node" } th { "Last run" } th.num { "Duration" } th { "Result" } th { "Next run (UTC)" } @if view.may_change() { th { span.vh { "Actions" } } } } }
                 tbody { @for job in &jobs { tr data-job=(job.name) {
                     td.nowrap { (state(job)) }
                     td.name { strong { (job.name) } small { (job.description) } }
@@ -39,15 +39,15 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
                 } } }
             } } }
         }
-        p.muted { "The same by command: " code { "elpis job run NAME" } ", and by " code { "POST /api/v1/jobs/NAME/run" } "." }
+        p.muted { "CLI: " code { "elpis job run NAME" } ". API: " code { "POST /api/v1/jobs/NAME/run" } "." }
     };
     Ok(view.show("Jobs", "Cluster", &Live::Refresh(5), &body))
 }
 
 fn state(job: &JobRow) -> Markup {
     match job.state {
-        JobState::New => mark_as("not_init", "none yet"),
-        JobState::Running => mark_as("normal", "runs now"),
+        JobState::New => mark_as("not_init", "not run yet"),
+        JobState::Running => mark_as("normal", "running"),
         JobState::Done => mark_as("normal", "done"),
         JobState::Failed => mark_as("critical", "failed"),
     }
@@ -56,9 +56,9 @@ fn state(job: &JobRow) -> Markup {
 fn next(job: &JobRow, now: i64) -> Markup {
     let due = if job.asked > 0 { job.asked } else { job.next_run };
     match job.state {
-        JobState::Running => html! { span.muted { "after this one" } },
-        _ if due == 0 => html! { span.muted { "not planned yet" } },
-        _ if now - due > LATE_S => mark_as("warning", "overdue: does a worker run?"),
+        JobState::Running => html! { span.muted { "after the current run" } },
+        _ if due == 0 => html! { span.muted { "not scheduled yet" } },
+        _ if now - due > LATE_S => mark_as("warning", "overdue: is a worker running?"),
         _ if job.asked > 0 => html! { "in a few seconds" },
         _ => html! { (time_as(due, "%Y-%m-%d %H:%M:%S")) },
     }
@@ -90,11 +90,11 @@ mod tests {
         let said = |state, next_run, asked| {
             next(&JobRow { state, next_run, asked, ..JobRow::default() }, 10_000).into_string()
         };
-        assert!(said(JobState::New, 0, 0).contains("not planned yet"));
+        assert!(said(JobState::New, 0, 0).contains("not scheduled yet"));
         assert!(said(JobState::Done, 12_000, 0).contains("1970-01-01 03:20:00"));
         assert!(said(JobState::Done, 12_000, 9_999).contains("in a few seconds"));
         assert!(said(JobState::Done, 12_000, 9_000).contains("overdue"));
         assert!(said(JobState::Failed, 9_000, 0).contains("overdue"));
-        assert!(said(JobState::Running, 9_000, 0).contains("after this one"));
+        assert!(said(JobState::Running, 9_000, 0).contains("after the current run"));
     }
 }

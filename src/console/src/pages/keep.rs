@@ -1,4 +1,4 @@
-//! How long data is kept, and what may go earlier.
+//! The Retention page: retention periods, downsampling, and manual purging of old data.
 
 use super::layout::{Live, View};
 use super::mark_as;
@@ -9,71 +9,75 @@ use elpis_monitor::ModuleType;
 use elpis_store::{CompactionOff, OrderPurge};
 use maud::{Markup, html};
 
-/// With more modules than this, old numbers are better off in a database of their own.
+/// Module count above which a history database is recommended instead of downsampling.
 const LARGE: i64 = 100_000;
 
 impl View {
-    /// `done`: it was chosen just now; `error`: why it was not, or empty.
+    /// Renders the Retention page. `saved` is true right after the settings were saved. `error` is the reason
+    /// why they were not saved, or empty.
     pub(crate) fn keep(&self, kept: &Kept, done: bool, error: &str) -> Response {
         let fields = [
-            ("samples", "Numbers (they go by whole months)", kept.days.samples),
-            ("texts", "Texts", kept.days.texts),
+            ("samples", "Numeric data (deleted in whole months)", kept.days.samples),
+            ("texts", "Text data", kept.days.texts),
             ("events", "Events", kept.days.events),
         ];
         let body = html! {
-            div.head { h1 { "How long data is kept" } a href="/cluster" { "back to the cluster" } }
-            @if kept.moves { p.note.info { @if kept.moves_events { "Numbers and events" } @else { "Numbers" } " move to the " a href="/settings/history" { "history database" } ", and leave this one when they are there: the days for them do not count now." } }
+            div.head { h1 { "Retention" } a href="/cluster" { "Back to cluster" } }
+            @if kept.moves { p.note.info { @if kept.moves_events { "Numeric data and events are" } @else { "Numeric data is" } " archived to the " a href="/settings/history" { "history database" } " and then removed from the main database, so the retention set here does not currently \
+             apply to that data." } }
             @if let Some(notice) = &kept.hold_notice { p.note { (super::restore::with_code(notice)) " " a href="/settings/history" { "History database" } } }
-            @if done { p.note role="status" { "Chosen. What is too old goes within the hour." } }
+            @if done { p.note role="status" { "Saved. Expired data will be deleted within an hour." } }
             section.panel.account {
-                header { h2 { "Days" } span.muted { "or with a unit, such as 6 weeks; 0 = forever" } }
+                header { h2 { "Retention periods" } span.muted { "in days, or with a unit such as 6 weeks; 0 = forever" } }
                 form.pad method="post" action="/cluster/keep" {
                     @if !error.is_empty() { p.error role="alert" { (mark_as("critical", "")) " " (error) } }
                     (self.csrf())
                     @for (name, label, days) in fields {
                         label { (label) input name=(name) value=(days) maxlength="100" required; }
                     }
-                    label { "Thin out numbers after days (0 = never)" input name="compact_after" value=(kept.compaction.days) maxlength="100" required; }
-                    label { "Hours that lowest, highest and mean then stand for" input name="compact_step" value=(kept.compaction.step_h.max(1)) maxlength="100" required; }
+                    label { "Downsample numeric data after (days; 0 = never)" input name="compact_after" value=(kept.compaction.days) maxlength="100" required; }
+                    label { "Downsampling interval (hours; min, max and avg are kept for each interval)" input name="compact_step" value=(kept.compaction.step_h.max(1)) maxlength="100" required; }
                     (thinned(kept))
-                    button.button.main { "Keep so" }
+                    button.button.main { "Save settings" }
                 }
             }
             @if self.may_change() { (self.purge_form(kept)) }
-            p.muted { "The same by command: " code { "elpis database keep --texts DAYS" } ", and by " code { "POST /api/v1/keep" } "." }
+            p.muted { "CLI: " code { "elpis database retention --texts DAYS" } ". API: " code { "POST /api/v1/keep" } "." }
         };
-        // What is typed must stay.
-        self.show("How long data is kept", "Cluster", &Live::Refresh(0), &body)
+        // No auto-refresh: it would discard form input.
+        self.show("Retention", "Cluster", &Live::Refresh(0), &body)
     }
 
     fn purge_form(&self, kept: &Kept) -> Markup {
         html! { section.panel.account {
-            header { h2 { "Delete earlier" } span.muted { "old data of some modules" } }
+            header { h2 { "Purge data" } span.muted { "delete old data of specific modules before it expires" } }
             form.pad method="post" action="/settings/purge" {
                 (self.csrf())
                 label { "Agent" input name="agent" maxlength="255" autocomplete="off" placeholder="any"; }
                 label { "Group" select name="group" { option value="" { "any" } @for name in &kept.groups { option value=(name) { (name) } } } }
                 label { "Module type" select name="type" { option value="" { "any" } @for (_, name, text) in ModuleType::all() { option value=(name) { (text) } } } }
-                label { "Older than days" input name="older_than" maxlength="100" required; }
-                button.button { "Count what would go…" }
+                label { "Older than (days)" input name="older_than" maxlength="100" required; }
+                button.button { "Preview purge…" }
             }
         } }
     }
 
-    /// What an order would delete, before it is given. `error`: why it was not, or empty.
+    /// Renders the confirmation page that shows what a purge would delete. `error` is the reason why the
+    /// purge was not started, or empty.
     pub(crate) fn purge(&self, typed: &Typed, order: &OrderPurge, error: &str) -> Response {
         let (whose, counted) = (&order.whose, order.counted);
         let rows = counted.rows();
         let body = html! {
-            div.head { h1 { "Delete earlier" } a href="/settings/keep" { "back" } }
+            div.head { h1 { "Purge data" } a href="/settings/keep" { "Back to retention" } }
             section.panel.account {
-                header { h2 { "Older than " (order.days) " days, of " (whose) } }
-                @if rows == 0 { div.empty { strong { "Nothing to delete" } "No data of these modules is so old." } }
+                header { h2 { "Data older than " (order.days) " days for " (whose) } }
+                @if rows == 0 { div.empty { strong { "Nothing to delete" } "These modules have no data that old." } }
                 @else { form.pad method="post" action="/settings/purge" {
                     @if !error.is_empty() { p.error role="alert" { (mark_as("critical", "")) " " (error) } }
                     (self.csrf())
                     ul { @for kind in counted.kinds() { li { (kind) } } }
-                    p { "They cannot be brought back, except from a backup. What lies in a history database stays there." }
+                    p { "Deleted data can be recovered only from a backup. Data in the history database is \
+                     not affected." }
                     @for (name, value) in [("agent", &typed.agent), ("group", &typed.group), ("type", &typed.kind), ("older_than", &typed.older_than)] {
                         input type="hidden" name=(name) value=(value);
                     }
@@ -83,21 +87,22 @@ impl View {
                 } }
             }
         };
-        self.show("Delete earlier", "Cluster", &Live::Refresh(0), &body)
+        self.show("Purge data", "Cluster", &Live::Refresh(0), &body)
     }
 }
 
-/// What becomes of the choice to thin numbers out.
+/// Renders a note if downsampling has no effect, or is not recommended for this many modules.
 fn thinned(kept: &Kept) -> Markup {
     let off = match kept.compaction.off() {
         Some(CompactionOff::MoveAway) => {
-            "Nothing is thinned out: numbers move to the history database as they are."
+            "Downsampling is inactive, because numeric data is archived to the history database at \
+             full resolution."
         }
-        Some(CompactionOff::DeletedBefore) => "Nothing is thinned out: numbers are deleted before.",
+        Some(CompactionOff::DeletedBefore) => "Downsampling is inactive, because numeric data is deleted before it is old enough.",
         Some(CompactionOff::Chosen) => "",
         None if kept.modules > LARGE => {
             return html! { p.muted {
-                (kept.modules) " modules are many to thin out. Take 0 here, and a " a href="/settings/history" { "history database" } " for old numbers."
+                (kept.modules) " modules are too many to downsample efficiently. Set downsampling to 0 and use a " a href="/settings/history" { "history database" } " for old numeric data."
             } };
         }
         None => "",

@@ -1,4 +1,4 @@
-//! The frame around each page, the sign-in page, errors as pages, the choice of light or dark.
+//! The layout shared by all pages, the sign-in page, error pages and the theme switch.
 
 use super::done;
 use crate::access::sign_in::{cookie, inside, redirect};
@@ -18,7 +18,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 const THEME: &str = "elpis-theme";
-/// Path and name of each entry of the navigation; the cluster's has its state.
+/// Path and label of each navigation entry. The Cluster entry also shows the cluster's status.
 const ENTRIES: [(&str, &str); 5] = [
     ("/", "Problems"),
     ("/agents", "Agents"),
@@ -27,21 +27,21 @@ const ENTRIES: [(&str, &str); 5] = [
     ("/settings", "Settings"),
 ];
 
-/// Who looks, at what, when.
+/// The context for rendering a page: the user, the request and the state of this node.
 pub(crate) struct View {
     pub(crate) person: Person,
     pub(crate) caller: Caller,
     pub(crate) theme: Option<&'static str>,
-    /// What the node agent says; `None` = it does not answer.
+    /// The cluster status from the node daemon; `None` if the daemon does not respond.
     pub(crate) cluster: Option<Arc<Status>>,
     pub(crate) writable: bool,
     /// Why the stored states may be out of date; `None` while monitoring works.
     pub(crate) fault: Option<String>,
     pub(crate) now: i64,
-    /// Only the live part is wanted.
+    /// Whether the request is a live update, which needs only the page's content.
     part: bool,
     way: String,
-    /// What the page before has done.
+    /// The confirmation of the action that redirected to this page.
     done: Option<done::Done>,
 }
 
@@ -95,16 +95,17 @@ pub(super) fn frame(title: &str, theme: Option<&str>, body: &Markup) -> Markup {
     }
 }
 
-/// How a page follows what changes.
+/// How a page is kept up to date.
 pub(crate) enum Live {
-    /// Read again every so many seconds; 0 = not at all, because something is typed there.
+    /// Reloads the content at this interval, in seconds. 0 disables reloading, for pages with forms.
     Refresh(u32),
-    /// Server-sent events.
+    /// Receives updates as server-sent events from this path.
     Stream(&'static str),
 }
 
 impl View {
-    /// The whole page, or its live part alone. `entry`: of the navigation.
+    /// Renders the whole page, or only its content for a live update. `nav_entry` is the label of the active
+    /// navigation entry.
     pub(crate) fn show(&self, title: &str, entry: &str, live: &Live, body: &Markup) -> Response {
         let (refresh, stream) = match live {
             Live::Refresh(seconds) => (Some(*seconds), None),
@@ -122,13 +123,13 @@ impl View {
         }
         let whole = html! {
             body {
-                a.skip href="#main" { "Skip to the content" }
+                a.skip href="#main" { "Skip to content" }
                 (self.bar(entry))
                 main #main { (part) }
                 footer.foot {
-                    span { "Times are UTC. " (super::time_as(self.now, "%a %-d %b, %H:%M:%S")) }
+                    span { "Times are in UTC. " (super::time_as(self.now, "%a %-d %b, %H:%M:%S")) }
                     span #live-state role="status" {}
-                    span.end { a href="/keys" data-dialog { kbd { "?" } " Keyboard" } }
+                    span.end { a href="/keys" data-dialog { kbd { "?" } " Keyboard shortcuts" } }
                 }
             }
         };
@@ -150,7 +151,7 @@ impl View {
                 div.side {
                     @if !self.person.must_change {
                         form.find role="search" action="/search" {
-                            input type="search" name="q" aria-label="Search everything" placeholder="Search everything" maxlength="200"; kbd aria-hidden="true" { "/" }
+                            input type="search" name="q" aria-label="Search" placeholder="Search" maxlength="200"; kbd aria-hidden="true" { "/" }
                         }
                     }
                     (self.menu())
@@ -173,7 +174,7 @@ impl View {
                     }
                     hr;
                     a href="/account" { "Account and password" }
-                    a href="/keys" data-dialog { "Keyboard" }
+                    a href="/keys" data-dialog { "Keyboard shortcuts" }
                     form method="post" action="/sign-out" { (self.csrf()) button { "Sign out" } }
                 }
             }
@@ -183,23 +184,25 @@ impl View {
     fn banner(&self) -> Markup {
         html! {
             @if self.person.must_change {
-                p.note { strong { "Choose a password of your own. " } "A machine made the one that you have, and an appliance shows it on its screen: all other pages open when it is changed." }
+                p.note { strong { "Change your password. " } "Your current password was generated automatically, and an appliance shows it on its \
+                 screen. The other pages become available once you change it." }
             }
             @if let Some(fault) = &self.fault {
                 p.note.bad role="alert" { strong { "States may be out of date: " } (with_code(fault)) "." }
             }
             @if !self.writable {
-                p.note { strong { "Read-only. " } "This node holds no lease, or has no database, right now. Pages show what can be read; changes are made on another node." }
+                p.note { strong { "Read-only. " } "This node currently has no lease or no database connection. Pages show the data that \
+                 is available. Use another node to make changes." }
             }
         }
     }
 
-    /// The hidden field that every form of this page brings.
+    /// Renders the hidden CSRF token field that every form must include.
     pub(crate) fn csrf(&self) -> Markup {
         html! { input type="hidden" name="csrf" value=(self.person.token.csrf()); }
     }
 
-    /// This page, without what the one before has done.
+    /// Returns this page's URL without the flash message parameter.
     pub(crate) fn back(&self) -> String {
         let (path, query) = self.way.split_once('?').unwrap_or((&self.way, ""));
         let rest: Vec<&str> =
@@ -207,41 +210,44 @@ impl View {
         if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
     }
 
-    /// Whether this page offers to change something.
+    /// Returns whether the user has permission to make changes, and so whether the page shows controls for
+    /// them.
     pub(crate) fn may_change(&self) -> bool {
         self.caller.may_change()
     }
 }
 
-/// A text whose commands are in backticks.
+/// Renders text, formatting the parts between backticks as code.
 fn with_code(text: &str) -> Markup {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
-/// The entry of the cluster: its state as shape and colour, for ears in words.
+/// Renders the Cluster navigation entry, with the cluster's status as shape and colour, and as text for
+/// screen readers.
 fn pill(cluster: Option<&Status>) -> Markup {
     let (state, words) = match cluster {
-        None => ("unknown", "node agent silent".to_owned()),
+        None => ("unknown", "node daemon not responding".to_owned()),
         Some(status) if status.master.is_none() => ("critical", "no master".to_owned()),
         Some(status) if status.shards.owned < status.shards.total => {
-            ("critical", "work without owner".to_owned())
+            ("critical", "unassigned shards".to_owned())
         }
         Some(status) => (status.tolerance_state(), can_lose(status.can_lose)),
     };
     html! { (super::mark_as(state, "Cluster")) span.vh { ": " (words) } }
 }
 
-/// The same within a live part: the script puts it into the bar, which is not read again.
+/// Renders the cluster badge as a template within the live content. The script copies it into the navigation
+/// bar, which is not reloaded.
 pub(crate) fn pill_now(cluster: Option<&Status>) -> Markup {
     html! { template #pill-now { (pill(cluster)) } }
 }
 
-/// `can lose 1 node`.
+/// Formats the fault tolerance, such as `tolerates 1 node failure`.
 pub(crate) fn can_lose(n: u64) -> String {
-    format!("can lose {n} node{}", if n == 1 { "" } else { "s" })
+    format!("tolerates {n} node failure{}", if n == 1 { "" } else { "s" })
 }
 
-/// The sign-in page; `error` is empty or says why it did not work.
+/// Renders the sign-in page. `error` is the reason why signing in failed, or empty.
 pub(crate) fn sign_in(headers: &HeaderMap, next: &str, name: &str, error: &str) -> Response {
     let body = html! {
         body.door {
@@ -250,7 +256,7 @@ pub(crate) fn sign_in(headers: &HeaderMap, next: &str, name: &str, error: &str) 
                 @if !error.is_empty() { p.error role="alert" { (super::mark_as("critical", "")) " " (error) } }
                 form method="post" action="/sign-in" {
                     input type="hidden" name="next" value=(next);
-                    div.field { label for="name" { "Name" } input #name type="text" name="name" value=(name) autocomplete="username" required autofocus[name.is_empty()]; }
+                    div.field { label for="name" { "Username" } input #name type="text" name="name" value=(name) autocomplete="username" required autofocus[name.is_empty()]; }
                     div.field { label for="password" { "Password" } input #password type="password" name="password" autocomplete="current-password" required autofocus[!name.is_empty()]; }
                     button.button.main { "Sign in" }
                 }
@@ -271,7 +277,7 @@ pub(crate) async fn set_theme(Form(choice): Form<ThemeChoice>) -> Response {
     let (to, age) = match choice.to.as_str() {
         "light" => ("light", 31_536_000),
         "dark" => ("dark", 31_536_000),
-        // As the system has it: the cookie goes.
+        // Follow the system theme: delete the cookie.
         _ => ("", 0),
     };
     let mut response = redirect(inside(choice.back.as_deref()));
@@ -283,7 +289,7 @@ pub(crate) async fn set_theme(Form(choice): Form<ThemeChoice>) -> Response {
     response
 }
 
-/// A refusal as a page.
+/// An error that is rendered as an HTML page.
 #[derive(Debug)]
 pub(crate) struct Oops(pub(crate) Refused);
 
@@ -301,10 +307,10 @@ impl From<StoreError> for Oops {
 impl IntoResponse for Oops {
     fn into_response(self) -> Response {
         let title = match self.0.status {
-            StatusCode::NOT_FOUND => "Not here",
-            StatusCode::SERVICE_UNAVAILABLE => "Not right now",
-            StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Not allowed",
-            _ => "That did not work",
+            StatusCode::NOT_FOUND => "Not found",
+            StatusCode::SERVICE_UNAVAILABLE => "Service unavailable",
+            StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Access denied",
+            _ => "Request failed",
         };
         let body = html! {
             body.door {

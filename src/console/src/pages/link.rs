@@ -1,4 +1,5 @@
-//! The page behind a message's link: what is broken, and one button to say "mine". Nobody signs in for it.
+//! The page behind a notification's acknowledgement link: lists the problems and has one button to
+//! acknowledge them. It requires no sign-in.
 
 use super::layout::{Oops, frame, page, theme};
 use super::{mark, when};
@@ -15,7 +16,7 @@ use elpis_store::{Linked, TakeByLink};
 use maud::{Markup, html};
 use std::sync::Arc;
 
-/// Problems that it lists.
+/// Maximum number of problems to list.
 const LISTED: usize = 20;
 
 fn card(headers: &HeaderMap, title: &str, body: &Markup) -> Response {
@@ -27,10 +28,11 @@ fn card(headers: &HeaderMap, title: &str, body: &Markup) -> Response {
     page(frame(title, theme(headers), &card)).into_response()
 }
 
-/// To whom the message with this link went, and what it told of that lasts.
+/// Returns the channel that received the link with this token, and the notification's problems that are still
+/// open.
 async fn told(app: &App, peer: Peer, token: &str) -> Result<(String, Vec<Linked>), Refused> {
     let linked = Caller::by_link("", peer.0).store(app)?.linked(token).await?;
-    let gone = "This link was used, or is too old. Sign in to see what is broken.";
+    let gone = "This link has already been used or has expired. Sign in to see the current problems.";
     linked.ok_or_else(|| Refused::missing(gone))
 }
 
@@ -44,23 +46,23 @@ pub(crate) async fn show(
     if problems.is_empty() {
         return Ok(card(
             &headers,
-            "It is over",
-            &html! { p { "What this message told of is normal again." } },
+            "Resolved",
+            &html! { p { "All problems in this notification have been resolved." } },
         ));
     }
     let is_open = problems.iter().any(|one| one.owner.is_empty());
     let now = app.now();
     let body = html! {
         @for one in problems.iter().take(LISTED) { p {
-            // The status of a module is normal if only a rule on its value has fired.
+            // A module's status is still normal if only a rule on its value has fired.
             @let is_normal = one.status == Status::Normal;
             (mark(if is_normal { "alert_fired" } else { one.status.word() })) " " strong { (one.name) } " on " (one.agent)
-            small.muted { @if !is_normal { " " (when(now, one.since)) } @if !one.owner.is_empty() { ", somebody has it" } }
+            small.muted { @if !is_normal { " " (when(now, one.since)) } @if !one.owner.is_empty() { ", acknowledged" } }
         } }
         @if problems.len() > LISTED { p.muted { "and " (problems.len() - LISTED) " more" } }
-        @if is_open { form method="post" { button.button.main { "I take care of it" } } }
+        @if is_open { form method="post" { button.button.main { "Acknowledge" } } }
     };
-    Ok(card(&headers, if is_open { "Who takes care of it?" } else { "Somebody has it" }, &body))
+    Ok(card(&headers, if is_open { "Unacknowledged problems" } else { "Already acknowledged" }, &body))
 }
 
 pub(crate) async fn take(
@@ -71,6 +73,6 @@ pub(crate) async fn take(
 ) -> Result<Response, Oops> {
     let (way, _) = told(&app, peer, &token).await?;
     let taken = Caller::by_link(&way, peer.0).order(&app, &TakeByLink { token }).await?;
-    let body = html! { p { "Nobody else is told of it, until it is over or gets worse." } };
-    Ok(card(&headers, &format!("{} has it", taken.done), &body))
+    let body = html! { p { "Notifications stop until the problem is resolved or gets worse." } };
+    Ok(card(&headers, &format!("Acknowledged by {}", taken.done), &body))
 }

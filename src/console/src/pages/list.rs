@@ -1,12 +1,12 @@
-//! The list that all pages share: heads that sort, rows that can be marked, pages.
+//! Table components shared by all pages: sortable column headers, selectable rows and pagination.
 
 use super::layout::View;
 use maud::{Markup, html};
 
-/// The head of a column.
+/// A column header.
 pub(crate) struct Head {
     label: &'static str,
-    /// Where it sorts, and whether it does so now.
+    /// The URL that sorts by this column, and whether the table is currently sorted by it.
     sorts: Option<(String, bool)>,
     less: bool,
     wide: bool,
@@ -22,12 +22,12 @@ impl Head {
         Head { sorts: Some((way, now)), ..Head::plain(label) }
     }
 
-    /// Goes on a phone.
+    /// Hides the column on phones.
     pub(crate) fn less(self) -> Head {
         Head { less: true, ..self }
     }
 
-    /// Goes on a narrow window.
+    /// Hides the column in narrow windows.
     pub(crate) fn wide(self) -> Head {
         Head { wide: true, ..self }
     }
@@ -46,27 +46,27 @@ impl Head {
     }
 }
 
-/// A table whose rows can be marked, to change one thing for all of them on the page `change`.
+/// Renders a table with selectable rows. Submitting the selection opens the bulk edit page at `edit_url`.
 pub(crate) fn marked(view: &View, change: &str, what: &str, heads: &[Head], rows: &Markup) -> Markup {
     html! {
         form method="get" action=(change) {
             div.scroll { table {
-                thead { tr { @if view.may_change() { th.mark { span.vh { "Mark" } } } @for head in heads { (head.show()) } } }
+                thead { tr { @if view.may_change() { th.mark { span.vh { "Select" } } } @for head in heads { (head.show()) } } }
                 tbody { (rows) }
             } }
             @if view.may_change() {
-                div.several role="group" aria-label={"With the marked " (what)} { strong { "With the marked ones:" } button.button { "Change a setting…" } }
+                div.several role="group" aria-label={"Actions for the selected " (what)} { strong { "Selected:" } button.button { "Bulk edit…" } }
             }
         }
     }
 }
 
-/// The first cell of a row.
+/// Renders the checkbox cell at the start of a row.
 pub(crate) fn mark_cell(view: &View, id: u32, name: &str) -> Markup {
-    html! { @if view.may_change() { td.mark { input type="checkbox" name="id" value=(id) aria-label={"Mark " (super::short(name, 80))}; } } }
+    html! { @if view.may_change() { td.mark { input type="checkbox" name="id" value=(id) aria-label={"Select " (super::short(name, 80))}; } } }
 }
 
-/// Ways to the page before and to the next one.
+/// Links to the previous and the next page.
 pub(crate) struct Pager<'a> {
     pub(crate) page: u32,
     pub(crate) more: bool,
@@ -77,9 +77,9 @@ impl Pager<'_> {
     pub(crate) fn show(&self) -> Markup {
         html! {
             @if self.more || self.page > 0 {
-                nav.pager aria-label="Pages" {
+                nav.pager aria-label="Pagination" {
                     span { "Page " (self.page + 1) } span.end {}
-                    @if self.page > 0 { a.button href=((self.way)(self.page - 1)) rel="prev" { "Before" } }
+                    @if self.page > 0 { a.button href=((self.way)(self.page - 1)) rel="prev" { "Previous" } }
                     @if self.more { a.button href=((self.way)(self.page + 1)) rel="next" { "Next" } }
                 }
             }

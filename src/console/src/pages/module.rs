@@ -1,4 +1,5 @@
-//! One module: its state and why, its past, its limits tried before they are saved.
+//! The page of a single module: its state and the reason for it, its history, and its thresholds with a
+//! preview.
 
 use super::layout::{Live, View};
 use super::past::{Asked, Plot};
@@ -21,20 +22,20 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Past texts shown.
+/// Maximum number of past text values to show.
 const TEXTS: u32 = 50;
 #[derive(Default, Deserialize)]
 pub(crate) struct Ask {
     #[serde(flatten)]
     past: Asked,
-    /// Limits to try.
+    /// Thresholds to preview.
     warning: Option<String>,
     critical: Option<String>,
     values_in_a_row: Option<String>,
 }
 
 impl Ask {
-    /// Limits that somebody wants to try.
+    /// Returns the thresholds that the user wants to preview.
     fn limits(&self) -> Wanted {
         let typed = [
             ("warning", &self.warning),
@@ -46,10 +47,10 @@ impl Ask {
 }
 
 pub(super) fn module_id(text: &str) -> Result<ModuleId, Oops> {
-    text.parse().map(ModuleId).map_err(|_| Refused::missing(format!("there is no module {text}")).into())
+    text.parse().map(ModuleId).map_err(|_| Refused::missing(format!("module {text} does not exist")).into())
 }
 
-/// What is read for the page.
+/// The data loaded for the page.
 struct Facts<'a> {
     row: &'a ModuleRow,
     plot: Plot,
@@ -59,9 +60,10 @@ struct Facts<'a> {
     told: Vec<MessageRow>,
     alerts: Vec<ModuleAlert>,
     parent: Option<ModuleRow>,
-    /// Of which alert this is the module.
+    /// The compound alert that this module belongs to, if any.
     compound: Option<Compound>,
-    /// Limits that were typed, and what they would have made of the last day, or why they cannot be.
+    /// The entered thresholds. `preview` holds their effect on the last day's samples, or the reason why they
+    /// are invalid.
     limits: Wanted,
     tried: Result<Tried, String>,
 }
@@ -128,8 +130,8 @@ fn body(view: &View, facts: &Facts<'_>) -> Markup {
     let module = &row.module;
     html! {
         (top(view, row, "module"))
-        @if !row.state.last_error.is_empty() { p.note { strong { "Last time: " } (row.state.last_error) } }
-        @for remark in &facts.remarks { p.note { strong { "In its agent's files: " } (remark.text) } }
+        @if !row.state.last_error.is_empty() { p.note { strong { "Last error: " } (row.state.last_error) } }
+        @for remark in &facts.remarks { p.note { strong { "Report error: " } (remark.text) } }
         p.lead { (super::words::in_a_sentence(module, &row.state)) }
         @if let Some(Compound { name, when, .. }) = &facts.compound {
             p.note { strong { "Compound alert, critical while " } a href={"/settings/compound?name=" (encoded(name))} { (when) } }
@@ -139,7 +141,7 @@ fn body(view: &View, facts: &Facts<'_>) -> Markup {
                 section.panel {
                     (facts.plot.show())
                     @if !facts.texts.is_empty() {
-                        details open { summary { "Past values" } div.scroll { table {
+                        details open { summary { "Value history" } div.scroll { table {
                             thead { tr { th { "Since (UTC)" } th { "Value" } } }
                             tbody { @for (at, value) in &facts.texts { @if let Value::Text(text) = value { tr {
                                 td.nowrap { (time_as(*at, "%Y-%m-%d %H:%M:%S")) } td.text { (super::short(text, 1000)) }
@@ -152,20 +154,20 @@ fn body(view: &View, facts: &Facts<'_>) -> Markup {
             div.stack {
                 section.panel { header { h2 { "Why " (super::words::state_word(row.state.status.word())) "?" } } (why(view, row)) }
                 (super::module_alerts::panel(view, module.id, &facts.alerts))
-                section.panel { header { h2 { "Who was told" } a.end href="/messages" { "All" } } (super::messages::brief(&facts.told)) }
-                section.panel { header { h2 { "About" } } div.pad { (about(row, facts.parent.as_ref())) } }
-                section.panel { header { h2 { "Latest events" } } (super::events::brief(view.now, facts.events)) }
+                section.panel { header { h2 { "Notifications" } a.end href="/messages" { "View all" } } (super::messages::brief(&facts.told)) }
+                section.panel { header { h2 { "Details" } } div.pad { (about(row, facts.parent.as_ref())) } }
+                section.panel { header { h2 { "Recent events" } } (super::events::brief(view.now, facts.events)) }
             }
         }
     }
 }
 
-/// What stands above each page of a module. `tab`: the one that is open.
+/// Renders the header shared by all pages of a module. `tab` is the active tab.
 pub(super) fn top(view: &View, row: &ModuleRow, tab: &str) -> Markup {
     let module = &row.module;
     let here = format!("/modules/{}", module.id);
     html! {
-        nav.crumbs aria-label="Where you are" { a href="/agents" { "Agents" } " / " a href={"/agents/id:" (module.agent)} { (row.agent_alias) } }
+        nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } " / " a href={"/agents/id:" (module.agent)} { (row.agent_alias) } }
         div.head {
             h1 { (super::short(&module.name, 200)) }
             (super::words::loud(row.state.status.word(), super::words::state_word(row.state.status.word())))
@@ -181,20 +183,21 @@ pub(super) fn top(view: &View, row: &ModuleRow, tab: &str) -> Markup {
             @if module.check.is_some() && view.may_change() {
                 form.end method="post" action={(here) "/run"} {
                     (view.csrf())
-                    button.button disabled[!view.writable] title="Has this check run once, at once" { "Run now" }
+                    button.button disabled[!view.writable] title="Run this check once, immediately" { "Run now" }
                 }
             }
         }
         @if view.may_change() {
-            nav.tabs aria-label="Of this module" {
-                a href=(here) aria-current=[(tab == "module").then_some("page")] { "Graph and limits" }
+            nav.tabs aria-label="Module pages" {
+                a href=(here) aria-current=[(tab == "module").then_some("page")] { "Graph and thresholds" }
                 a href={(here) "/settings"} aria-current=[(tab == "settings").then_some("page")] { "Settings" }
             }
         }
     }
 }
 
-/// Warning, critical, and how many values in a row: tried on the last day before they are saved.
+/// Renders the form for the warning and critical thresholds and the consecutive samples. They can be
+/// previewed against the last day's samples before saving.
 fn limits(view: &View, facts: &Facts<'_>) -> Markup {
     let module = &facts.row.module;
     let error = facts.tried.as_ref().err().map_or("", String::as_str);
@@ -202,7 +205,7 @@ fn limits(view: &View, facts: &Facts<'_>) -> Markup {
     let shown = ["warning", "critical", "values_in_a_row"].into_iter().filter_map(of_limits);
     html! {
         section.panel #limits {
-            header { h2 { "Limits" } span.muted.small { "90.. is 90 and more, ..10 below 10, 10..20 from 10 to below 20" } }
+            header { h2 { "Thresholds" } span.muted.small { "90.. means ≥ 90; ..10 means < 10; 10..20 means ≥ 10 and < 20" } }
             form.pad method="post" action={"/modules/" (module.id) "/settings"} data-try={"/api/v1/modules/" (module.id) "/try"} {
                 (super::form::summary(MODULE, error))
                 (view.csrf())
@@ -212,16 +215,16 @@ fn limits(view: &View, facts: &Facts<'_>) -> Markup {
                     @if let Ok(tried) = &facts.tried { (would_have(*tried)) }
                 }
                 div.tools {
-                    button.button.main disabled[!view.writable] { "Save limits" }
-                    button.button name="order" value="try" { "Try them" }
-                    a.button.quiet href={"/modules/change?name=" (encoded(&module.name))} { "Use for all of this name…" }
+                    button.button.main disabled[!view.writable] { "Save thresholds" }
+                    button.button name="order" value="try" { "Preview" }
+                    a.button.quiet href={"/modules/change?name=" (encoded(&module.name))} { "Apply to all modules with this name…" }
                 }
             }
         }
     }
 }
 
-/// In words; the script says the same.
+/// Formats the result of a threshold preview. `web/live.js` builds the same sentence.
 fn would_have(tried: Tried) -> String {
     let times = |n: u32| match n {
         0 => "never".to_owned(),
@@ -229,10 +232,11 @@ fn would_have(tried: Tried) -> String {
         n => format!("{n} times"),
     };
     let (critical, warning) = (times(tried.critical), times(tried.warning));
-    format!("With the last day's values this would have been critical {critical}, and in warning {warning}.")
+    format!("In the last 24 hours, these thresholds would have triggered critical {critical} and warning \
+     {warning}.")
 }
 
-/// What made its state: value, limit, who judged it.
+/// Renders the reason for a module's state: its value, the threshold, and the node that evaluated it.
 fn why(view: &View, row: &ModuleRow) -> Markup {
     let (module, state) = (&row.module, &row.state);
     let limit = module.limit_in_words(state.status);
@@ -240,16 +244,16 @@ fn why(view: &View, row: &ModuleRow) -> Markup {
         ol.steps.pad {
             li class=(state.status.word()) {
                 @match state.status {
-                    Status::NotInit => { "No value has come yet" }
+                    Status::NotInit => { "No data received yet" }
                     Status::Unknown if !state.last_error.is_empty() => { (super::short(&state.last_error, 300)) }
-                    Status::Unknown => { "No value came for more than twice its interval" }
-                    _ if limit.is_empty() && state.status == Status::Normal => { "Its last value, " (module.value_in_words(&state.data)) ", is within its limits" }
-                    _ if limit.is_empty() => { "Its last value is " (module.value_in_words(&state.data)) }
-                    _ => { "Its last value is " (module.value_in_words(&state.data)) "; it counts as " (limit) }
+                    Status::Unknown => { "No data received for more than twice the module's interval" }
+                    _ if limit.is_empty() && state.status == Status::Normal => { "The last value, " (module.value_in_words(&state.data)) ", does not cross any threshold" }
+                    _ if limit.is_empty() => { "The last value is " (module.value_in_words(&state.data)) }
+                    _ => { "The last value is " (module.value_in_words(&state.data)) "; threshold: " (limit) }
                 }
-                small { @if state.utimestamp > 0 { "last value " (when(view.now, state.utimestamp)) " ago" } @else { "waits since it was made" } }
+                small { @if state.utimestamp > 0 { "last sample " (when(view.now, state.utimestamp)) " ago" } @else { "waiting since the module was created" } }
             }
-            @if !row.running_by.is_empty() { li { "Judged by node " (row.running_by) } }
+            @if !row.running_by.is_empty() { li { "Evaluated by node " (row.running_by) } }
         }
     }
 }
@@ -258,22 +262,22 @@ fn about(row: &ModuleRow, parent: Option<&ModuleRow>) -> Markup {
     let module = &row.module;
     html! {
         dl.facts {
-            dt { "Kind" } dd { (module.module_type.name()) }
+            dt { "Type" } dd { (module.module_type.name()) }
             @if let Some(check) = &module.check {
                 dt { "Target" } dd.mono { (api::checks::target(row)) }
-                @if !check.oid.is_empty() { dt { "Object" } dd.mono { (check.oid) } }
+                @if !check.oid.is_empty() { dt { "OID" } dd.mono { (check.oid) } }
                 @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono { (super::short(&check.send, 120)) } }
                 @if !check.expect.is_empty() { dt { "Expects" } dd.mono { (super::short(&check.expect, 120)) } }
             }
             @if let Some(parent) = parent { dt { "Parent module" } dd { a href={"/modules/" (parent.module.id)} { (parent.module.name) } } }
-            dt { "Interval" } dd { @if !module.cron.is_empty() { (module.cron) } @else if module.interval_s == 0 { "the agent's" } @else { (module.interval_s) " s" } }
+            dt { "Interval" } dd { @if !module.cron.is_empty() { (module.cron) } @else if module.interval_s == 0 { "same as the agent" } @else { (module.interval_s) " s" } }
             @for (word, threshold) in [("Warning", &module.warning), ("Critical", &module.critical)] {
                 dt { (word) } dd { @if threshold.is_on() { (super::short(&threshold.in_words(&module.unit), 120)) } @else { "off" } }
             }
             dt { "Last value" } dd { (super::short(&row.state.data, 500)) }
             @if !module.description.is_empty() { dt { "Description" } dd { (super::short(&module.description, 500)) } }
-            @if !module.extended_info.is_empty() { dt { "Also" } dd { @for line in module.extended_info.lines().take(20) { (super::short(line, 200)) br; } } }
-            dt { "Id" } dd { (module.id) }
+            @if !module.extended_info.is_empty() { dt { "Additional information" } dd { @for line in module.extended_info.lines().take(20) { (super::short(line, 200)) br; } } }
+            dt { "ID" } dd { (module.id) }
         }
     }
 }

@@ -16,8 +16,8 @@ use std::sync::Arc;
 pub(super) fn panel(view: &View, module: ModuleId, alerts: &[ModuleAlert]) -> Markup {
     html! {
         section.panel #alert-rules {
-            header { h2 { "Alert rules" } a.end href="/settings/alerts" { "All" } }
-            @if alerts.is_empty() { div.empty { strong { "No rule applies to this module" } "Its problems send no notifications." } }
+            header { h2 { "Alert rules" } a.end href="/settings/alerts" { "View all" } }
+            @if alerts.is_empty() { div.empty { strong { "No rule applies to this module" } "No notifications will be sent for its problems." } }
             @else { table { tbody { @for alert in alerts { (row(view, module, alert)) } } } }
         }
     }

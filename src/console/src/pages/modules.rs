@@ -1,4 +1,4 @@
-//! All modules, to find some and change one thing for many.
+//! The list of all modules, with search and bulk editing.
 
 use super::layout::{Live, View};
 use super::list::{self, Head, Pager};
@@ -35,7 +35,7 @@ impl Ask {
         STATES.into_iter().find(|status| Some(status.word()) == self.state.as_deref())
     }
 
-    /// A word without a star is looked for anywhere in a name.
+    /// Returns the name filter. A search term without `*` matches anywhere in a name.
     fn like(&self) -> Like {
         let anywhere = |typed: String| {
             if typed.is_empty() || typed.contains('*') { typed } else { format!("*{typed}*") }
@@ -73,19 +73,19 @@ pub(crate) async fn list(
             h1 { "Modules" }
             @if view.may_change() { div.tools.end {
                 @if !(like.name.is_empty() && like.agent.is_empty()) && ask.state().is_none() && like.kind.is_none() {
-                    a.button href={"/modules/change?name=" (encoded(&like.name)) "&agent=" (encoded(&like.agent))} { "Change all found…" }
+                    a.button href={"/modules/change?name=" (encoded(&like.name)) "&agent=" (encoded(&like.agent))} { "Edit all matches…" }
                 }
                 a.button href="/checks/add" { "Add a check" }
             } }
         }
         section.panel {
             form.pad.tools method="get" action="/modules" role="search" aria-label="Modules" {
-                input type="search" name="name" value=(Ask::text(ask.name.as_ref())) placeholder="Module, such as disk*" aria-label="Module" maxlength="200";
+                input type="search" name="name" value=(Ask::text(ask.name.as_ref())) placeholder="Module, e.g. disk*" aria-label="Module" maxlength="200";
                 input type="search" name="agent" value=(Ask::text(ask.agent.as_ref())) placeholder="Agent" aria-label="Agent" maxlength="200";
                 select name="state" aria-label="State" { option value="" { "Any state" } @for status in STATES {
                     option value=(status.word()) selected[ask.state() == Some(status)] { (super::words::state_word(status.word())) }
                 } }
-                select name="kind" aria-label="Kind" { option value="" { "All kinds" } option value="checks" selected[like.kind.is_some()] { "Network checks" } }
+                select name="kind" aria-label="Type" { option value="" { "All types" } option value="checks" selected[like.kind.is_some()] { "Network checks" } }
                 button.button { "Filter" }
             }
             (table(&view, &rows[..rows.len().min(PAGE as usize)]))
@@ -97,7 +97,7 @@ pub(crate) async fn list(
 
 fn table(view: &View, rows: &[ModuleRow]) -> Markup {
     if rows.is_empty() {
-        return html! { div.empty { strong { "No module matches" } a href="/modules" { "Show all" } } };
+        return html! { div.empty { strong { "No matching modules" } a href="/modules" { "Show all" } } };
     }
     let heads = [
         Head::plain("State"),

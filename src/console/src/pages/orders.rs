@@ -1,4 +1,4 @@
-//! Orders to the cluster: which, for which node, and what came of the last one.
+//! The cluster's Actions page: a form for administrative actions on nodes, with the result of the last one.
 
 use super::layout::{Live, View};
 use crate::orders::Order;
@@ -6,7 +6,8 @@ use axum::response::Response;
 use elpis_node_api::{Chosen, Role};
 use maud::html;
 
-/// PURE: everything that a node can be told to do, as [`Chosen`] writes it; what keeps a copy of the database first.
+/// PURE: Returns every combination of node roles, formatted by [`Chosen`]. Those that include a database
+/// replica come first.
 fn choices() -> Vec<String> {
     let all = (1u8 << Role::SWITCHED.len()) - 1;
     let sets = [true, false].into_iter().flat_map(|copy| (0..=all).rev().map(move |set| (copy, set)));
@@ -18,36 +19,37 @@ fn choices() -> Vec<String> {
 }
 
 impl View {
-    /// `said` and `error`: what the last order came to, one of them, or both empty.
+    /// Renders the Actions page. `message` or `error` holds the result of the last action; both are empty if
+    /// there was none.
     pub(crate) fn orders(&self, last: Option<Order>, said: &str, error: &str) -> Response {
         let nodes = self.cluster.iter().flat_map(|status| &status.nodes);
         let body = html! {
-            div.head { h1 { "Orders" } a href="/cluster" { "back to the cluster" } }
+            div.head { h1 { "Actions" } a href="/cluster" { "Back to cluster" } }
             @if !said.is_empty() { p.note role="status" { (said) } }
             section.panel.account {
-                header { h2 { "Order" } span.muted { "typing the name confirms it" } }
+                header { h2 { "Run an action" } span.muted { "enter the node's name to confirm" } }
                 form.pad method="post" action="/cluster/orders" {
                     @if !error.is_empty() { p.error role="alert" { (super::mark_as("critical", "")) " " (error) } }
                     (self.csrf())
-                    label { "What"
+                    label { "Action"
                         select name="order" {
                             @for order in Order::ALL { option value=(order.name()) selected[last == Some(order)] { (order.text()) } }
                         }
                     }
-                    label { "Name of the node, or the address (nothing for a new node)" input type="text" name="node" list="nodes" maxlength="150" autocomplete="off" spellcheck="false"; }
+                    label { "Node name or virtual IP (leave empty when adding a node)" input type="text" name="node" list="nodes" maxlength="150" autocomplete="off" spellcheck="false"; }
                     datalist #nodes { @for node in nodes { option value=(node.name) { (node.state) } } }
-                    label { "Roles (only to choose what a node does)"
+                    label { "Roles (used only when setting a node's roles)"
                         select name="roles" { @for choice in choices() { option value=(choice) { (choice.replace(',', ", ")) } } }
                     }
-                    button.button.main { "Do it" }
+                    button.button.main { "Run action" }
                 }
             }
-            p.muted { "The same by command: " code { "elpis node drain NAME" } ", " code { "elpis database switchover NAME" } ", and by " code { "POST /api/v1/cluster/ORDER" } "." }
-            p.muted { "A disk fills? " a href="/cluster/keep" { "How long data is kept" } "." }
-            p.muted { "When an appliance can be reached in no other way: its " a href="/cluster/emergency" { "emergency login" } "." }
+            p.muted { "CLI: " code { "elpis node drain NAME" } ", " code { "elpis database switchover NAME" } ". API: " code { "POST /api/v1/cluster/ACTION" } "." }
+            p.muted { "If a disk is filling up, review the " a href="/cluster/keep" { "retention settings" } "." }
+            p.muted { "If an appliance cannot be reached in any other way, use its " a href="/cluster/emergency" { "emergency login" } "." }
         };
-        // What is typed must stay.
-        self.show("Orders", "Cluster", &Live::Refresh(0), &body)
+        // No auto-refresh: it would discard form input.
+        self.show("Actions", "Cluster", &Live::Refresh(0), &body)
     }
 }
 

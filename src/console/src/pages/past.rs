@@ -1,4 +1,4 @@
-//! A module's past: its graph, what is laid over it, the same as a table, and as files.
+//! A module's history: the graph with its overlays, the table of values, and the export links.
 
 mod choice;
 
@@ -22,18 +22,18 @@ use elpis_store::{Happened, ModuleFilter, ModuleRow, Past, Store};
 use maud::{Markup, html};
 use std::sync::Arc;
 
-/// Most events that are marked: more lines than that cannot be told apart.
+/// Maximum number of event markers; more could not be distinguished in the graph.
 const MARKS: u32 = 100;
-/// Modules of the same agent that are offered.
+/// Maximum number of modules of the same agent that are offered for comparison.
 const OFFERED: u32 = 200;
 
-/// How a module is drawn.
+/// How a module's samples are plotted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
     Numbers,
-    /// Any 0 makes a point 0.
+    /// A point is 0 if any sample in its bucket is 0.
     Boolean,
-    /// Number of stored changes.
+    /// The number of stored value changes per bucket.
     Changes,
 }
 
@@ -47,19 +47,19 @@ impl Shape {
     }
 }
 
-/// What the graph shows.
+/// The data shown in a module's graph.
 pub(crate) struct Plot {
     module: Module,
     choice: Choice,
     points: u32,
     past: Past,
-    /// The history database cannot be reached, and one of the lines needs it.
+    /// Whether the graph needs the history database and cannot reach it.
     away: bool,
-    /// The module; itself earlier; other modules.
+    /// The plotted series: the module, then the same module in an earlier period, then the added modules.
     lines: Vec<Line>,
     others: Vec<ModuleRow>,
     marks: Vec<Mark>,
-    /// Further modules of its agent.
+    /// Other modules of the same agent that can be added to the graph.
     offered: Vec<ModuleRow>,
 }
 
@@ -102,7 +102,8 @@ impl Plot {
             let other = api::modules::by_id(store, ModuleId(*id)).await?;
             if let Some(text) = [row, &other].into_iter().find(|one| one.module.is_text()) {
                 return Err(Refused::bad(format!(
-                    "{} holds text; only modules with numbers can share a picture. Take {id} out of the address",
+                    "{} is a text module, and only numeric modules can share a graph. Remove {id} from \
+                     the URL",
                     text.module.name
                 ))
                 .into());
@@ -150,41 +151,41 @@ impl Plot {
         }
     }
 
-    /// Legend: class and text.
+    /// Returns the CSS class and the text of each legend entry.
     fn keys(&self, picture: &Picture<'_>) -> Vec<(String, String)> {
         let of_unit = |module: &Module| match module.unit.as_str() {
             "" => String::new(),
             unit => format!(" ({})", short(unit, 20)),
         };
         let nothing = |line: usize| match self.lines.get(line) {
-            Some(line) if line.points.is_empty() => ": no data in this time",
+            Some(line) if line.points.is_empty() => ": no data in this time range",
             _ => "",
         };
         let mut keys = Vec::new();
         let mut key = |class: &str, text: &str| keys.push((class.to_owned(), text.to_owned()));
         match Shape::of(&self.module) {
-            Shape::Changes => key("", "changes stored in a part of the time"),
-            Shape::Boolean if picture.boolean => key("", "1 good, 0 failed within a part of the time"),
+            Shape::Changes => key("", "value changes per interval"),
+            Shape::Boolean if picture.boolean => key("", "1 = OK, 0 = failed at least once in the interval"),
             _ => {
-                let name = if self.others.is_empty() { "mean" } else { &self.module.name };
+                let name = if self.others.is_empty() { "avg" } else { &self.module.name };
                 key("", &format!("{}{}", short(name, 80), of_unit(&self.module)));
-                key("band", "lowest to highest");
+                key("band", "min to max");
             }
         }
         if self.choice.before {
             match self.choice.weeks_before() {
-                1 => key("before", &format!("a week before{}", nothing(1))),
-                weeks => key("before", &format!("{weeks} weeks before{}", nothing(1))),
+                1 => key("before", &format!("1 week earlier{}", nothing(1))),
+                weeks => key("before", &format!("{weeks} weeks earlier{}", nothing(1))),
             }
         }
         for (n, other) in self.others.iter().enumerate() {
-            let name = short(&format!("{} of {}", other.module.name, other.agent_alias), 120);
+            let name = short(&format!("{} on {}", other.module.name, other.agent_alias), 120);
             let nothing = nothing(n + 1 + usize::from(self.choice.before));
             key(&format!("with-{}", n + 1), &format!("{name}{}{nothing}", of_unit(&other.module)));
         }
         if let Some(p95) = picture.p95 {
             let unit = short(&self.module.unit, 20);
-            key("p95", format!("95 % of the time at most {}\u{a0}{unit}", number(p95)).trim_end());
+            key("p95", format!("95th percentile: {}\u{a0}{unit}", number(p95)).trim_end());
         }
         if !self.past.unknown.is_empty() {
             key("unknown band", "unknown");
@@ -202,9 +203,9 @@ impl Plot {
                 a href=(self.choice.of_length(seconds).query())
                     aria-current=[(self.choice.length == Some(seconds)).then_some("true")] { (label) }
             } } }
-            @if self.away { div.pad { p.note role="status" { strong { "History can't be reached. " } "Older values or events are missing here until it answers again." } } }
+            @if self.away { div.pad { p.note role="status" { strong { "The history database is unreachable. " } "Older samples or events are missing until it is available again." } } }
             @if is_empty {
-                div.empty { strong { "No data in this window" } "Choose another time, or wait for the first value." }
+                div.empty { strong { "No data in this time range" } "Select another time range, or wait for the first sample." }
             } @else {
                 figure.pad { (picture.draw()) div.read aria-hidden="true" {}
                 figcaption.keys {
@@ -215,7 +216,7 @@ impl Plot {
                     @if self.marks.iter().any(|mark| mark.is_alert) { span { "◆ alert" } }
                     span { (time_as(from, "%Y-%m-%d %H:%M")) " to " (time_as(to, "%Y-%m-%d %H:%M")) " UTC" }
                     @if zone_name(&self.choice.zone) != "UTC" { span { (format_time_range(from, to, to, &self.choice.zone)) } }
-                    @if self.past.cut { span.stale { "too many values: the end of the window is missing; choose a shorter one" } }
+                    @if self.past.cut { span.stale { "too many samples: the end of the time range is missing; select a shorter range" } }
                 } }
             }
             (self.layers())
@@ -225,26 +226,27 @@ impl Plot {
         }
     }
 
-    /// What can be switched on and off, and taken away as a file.
+    /// Renders the overlay toggles and the export links.
     fn layers(&self) -> Markup {
         let choice = &self.choice;
         let before = match choice.weeks_before() {
-            1 => "Last week".to_owned(),
-            weeks => format!("{weeks} weeks before"),
+            1 => "Previous week".to_owned(),
+            weeks => format!("{weeks} weeks earlier"),
         };
         let layers = [
             ("Events", choice.marks, Choice { marks: !choice.marks, ..choice.clone() }),
             ("95th percentile", choice.p95, Choice { p95: !choice.p95, ..choice.clone() }),
             (before.as_str(), choice.before, Choice { before: !choice.before, ..choice.clone() }),
         ];
-        // Hardly anybody keeps twice five years.
+        // Omit the comparison for ranges over a year: few installations retain enough data, such as two
+        // five-year periods.
         let is_long = choice.weeks_before() > 53 && !choice.before;
         let shown = layers.iter().take(if is_long { 2 } else { 3 });
         let ((from, to), id) = (choice.span, self.module.id);
         let csv = format!("/api/v1/modules/{id}/data?from={from}&to={to}&points={}&format=csv", self.points);
         html! {
             div.pad.tools {
-                nav.spans aria-label="Shown in the graph" { @for (label, is_on, other) in shown {
+                nav.spans aria-label="Graph overlays" { @for (label, is_on, other) in shown {
                     a href=(other.query()) aria-current=[is_on.then_some("true")] { (label) }
                 } }
                 span.end.tools {
@@ -256,7 +258,7 @@ impl Plot {
     }
 
     fn happened(&self) -> Markup {
-        html! { details #happened { summary { "What happened (" (self.marks.len()) @if self.marks.len() == MARKS as usize { ", the newest" } ")" }
+        html! { details #happened { summary { "Events (" (self.marks.len()) @if self.marks.len() == MARKS as usize { " most recent" } ")" }
             div.scroll { table {
                 thead { tr { th { "Time (UTC)" } th { "Event" } } }
                 tbody { @for mark in &self.marks { tr data-mark=(mark.at) {
@@ -270,48 +272,49 @@ impl Plot {
     fn values(&self) -> Markup {
         let unit = &self.module.unit;
         let points = self.past.graph.points();
-        html! { details #value-table { summary { "Values as a table" } div.scroll { table #values {
-            thead { tr { th { "From (UTC)" } th.num { "Least" } th.num { "Mean" } th.num { "Greatest" } } }
+        html! { details #value-table { summary { "Data table" } div.scroll { table #values {
+            thead { tr { th { "From (UTC)" } th.num { "Min" } th.num { "Avg" } th.num { "Max" } } }
             tbody { @for point in points.iter().rev() { (value_row(point, unit)) } }
         } } } }
     }
 
-    /// A time of one's own, and further modules.
+    /// Renders the forms for a custom time range and for adding modules to the graph.
     fn other_time(&self) -> Markup {
         let choice = &self.choice;
         let hidden = |parts: Vec<(&str, String)>| {
             html! { @for (name, value) in parts { input type="hidden" name=(name) value=(value); } }
         };
         let field = |at| time_as(at + offset_at(&choice.zone, at), "%Y-%m-%dT%H:%M");
-        html! { details #other-time { summary { "Another time, more modules" }
+        html! { details #other-time { summary { "Custom time range and more modules" }
             form.pad.tools method="get" {
                 (hidden(choice.layers()))
                 label for="past-from" { "From" } input #past-from type="datetime-local" name="from" value=(field(choice.span.0)) required;
                 label for="past-to" { "to" } input #past-to type="datetime-local" name="to" value=(field(choice.span.1));
                 span.muted { (zone_name(&choice.zone)) }
-                button.button { "Show this time" }
+                button.button { "Apply time range" }
             }
             @if !self.others.is_empty() { div.pad.tools {
                 @for other in &self.others {
                     @let without = choice.with.iter().copied().filter(|id| *id != other.module.id.0).collect();
-                    a.button.quiet href=(Choice { with: without, ..choice.clone() }.query()) { "Take out " (short(&other.module.name, 40)) }
+                    a.button.quiet href=(Choice { with: without, ..choice.clone() }.query()) { "Remove " (short(&other.module.name, 40)) }
                 }
             } }
             @if !self.offered.is_empty() && choice.with.len() < choice::MOST {
                 form.pad.tools method="get" {
                     (hidden(choice.time())) (hidden(choice.layers()))
-                    label for="past-add" { "Module of this agent" }
+                    label for="past-add" { "Another module of this agent" }
                     select #past-add name="add" { @for one in &self.offered {
                         option value=(one.module.id) { (short(&one.module.name, 80)) }
                     } }
-                    button.button { "Add to the graph" }
+                    button.button { "Add to graph" }
                 }
             }
         } }
     }
 }
 
-/// As its line looks, so that nobody needs colours to tell lines apart.
+/// Renders a legend swatch in the same line style as its series, so that series can be distinguished without
+/// colour.
 fn swatch(class: &str) -> Markup {
     let is_line = class == "p95" || class == "before" || class.starts_with("with-");
     html! {
@@ -319,7 +322,7 @@ fn swatch(class: &str) -> Markup {
     }
 }
 
-/// The picture as a file.
+/// Serves the graph as an SVG file.
 pub(crate) async fn file(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
@@ -335,7 +338,7 @@ pub(crate) async fn file(
     let name = format!("attachment; filename=\"module-{id}.svg\"");
     let headers = [(CONTENT_TYPE, "image/svg+xml".to_owned()), (CONTENT_DISPOSITION, name)];
     let mut keys = plot.keys(&picture);
-    // Any of its lines may lack old values.
+    // Any series may be missing old samples, so the notice covers the whole graph.
     let whole = Past { away: plot.away, cut: plot.past.cut, ..Past::default() };
     keys.extend(api::data::missing(&whole).map(|text| ("missing".to_owned(), text.to_owned())));
     Ok((headers, picture.file(&keys)).into_response())
@@ -355,7 +358,8 @@ fn value_row(point: &Point, unit: &str) -> Markup {
     }
 }
 
-/// The range of a threshold as drawn; `None` = off, or not a plain range.
+/// Returns the value range to shade for a threshold; `None` if the threshold is off or is not a single
+/// absolute range.
 fn range(t: &Threshold) -> Option<(f64, f64)> {
     if t.percentage || t.min == t.max {
         return None;

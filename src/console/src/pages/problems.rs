@@ -1,4 +1,4 @@
-//! What is broken now: one row for one cause, with who has it and who was told.
+//! The Problems page: one row per cause, with who acknowledged it and which channel was notified.
 
 use super::layout::{Live, View};
 use super::list::Pager;
@@ -20,24 +20,24 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Problems on one page.
+/// Number of problems per page.
 const PAGE_SIZE: u32 = 100;
-/// How long somebody may want to hear nothing more.
+/// The snooze durations offered, with their labels.
 const SNOOZE: [(&str, &str); 3] =
     [("30 min", "For 30 minutes"), ("2 h", "For 2 hours"), ("8 h", "For 8 hours")];
 
-/// What is read for the page.
+/// The data loaded for the page.
 struct Facts {
     overview: Overview,
     problems: ProblemPage,
-    /// The number of the page, from 0.
+    /// The zero-based page number.
     page: u32,
     undelivered: Vec<Undelivered>,
-    /// Somebody can be told.
+    /// Whether at least one notification channel exists.
     tells: bool,
-    /// An agent other than the built-in one has a module.
+    /// Whether any agent other than the built-in one has a module.
     monitors_anything: bool,
-    /// What a restore has paused.
+    /// The banner that lists what a restore has paused.
     restore_banner: Markup,
 }
 
@@ -80,7 +80,7 @@ fn body(view: &View, facts: &Facts) -> Markup {
         div.head {
             h1 { (headline(view.fault.is_none(), facts.monitors_anything, problems)) } span.sub { (agents(overview)) }
             @if view.may_change() { div.tools.end {
-                a.button href="/downtimes/new" data-dialog { "Plan a downtime" }
+                a.button href="/downtimes/new" data-dialog { "Schedule downtime" }
                 a.button href="/checks/add" { "Add a check" }
             } }
         }
@@ -100,7 +100,7 @@ fn body(view: &View, facts: &Facts) -> Markup {
     }
 }
 
-/// One sentence that says how it stands.
+/// Returns the page's headline, which summarizes the current state.
 fn headline(is_monitoring: bool, monitors_anything: bool, problems: &ProblemPage) -> String {
     match (problems.count(Attention::Unacknowledged), problems.total()) {
         (0, _) if !is_monitoring => "Monitoring may have stopped".to_owned(),
@@ -118,8 +118,8 @@ fn agents(overview: &Overview) -> String {
     let bad: u32 = bad.map(|(_, n)| n).sum();
     match (all, bad) {
         (0, _) => "no agents".to_owned(),
-        (1, 0) => "on 1 agent".to_owned(),
-        (all, 0) => format!("on all {all} agents"),
+        (1, 0) => "1 agent".to_owned(),
+        (all, 0) => format!("{all} agents"),
         (all, bad) => format!("{bad} of {all} agents affected"),
     }
 }
@@ -129,26 +129,27 @@ fn warnings(view: &View, undelivered: &[Undelivered]) -> Markup {
     html! {
         @if !undelivered.is_empty() { div.note.bad role="alert" {
             @for one in undelivered.iter().take(8) {
-                p { strong { (one.messages) @if one.messages == 1 { " message" } @else { " messages" } " by " (one.way) " did not arrive. " } (short(&one.why, 300)) }
+                p { strong { (one.messages) @if one.messages == 1 { " notification" } @else { " notifications" } " via " (one.way) " could not be delivered. " } (short(&one.why, 300)) }
             }
-            a href="/messages" { "Show messages" }
+            a href="/messages" { "View notifications" }
         } }
         @if !list.is_empty() { ul.note { @for text in list.iter().take(8) { li { (text) } } } }
     }
 }
 
-/// A new cluster tells nobody: two fields change that.
+/// Renders the two-field email setup form for a new cluster, which has no notification channels.
 fn where_to(view: &View) -> Markup {
     html! {
         section.panel {
-            header { h2 { "Where should alerts go?" } span.muted.small { "Nobody is told of problems yet" } }
+            header { h2 { "Set up notifications" } span.muted.small { "No notifications are being sent yet" } }
             form.pad method="post" action="/settings/alerts/setup" {
                 (view.csrf())
                 div.cols.even {
-                    div.field { label for="setup-mail" { "Mail address" } input #setup-mail type="email" name="mail" required maxlength="254" autocomplete="email" placeholder="you@example.org"; small { "You are told of everything critical and silent, and of its end." } }
-                    div.field { label for="setup-relay" { "Mail relay" } input #setup-relay name="relay" required maxlength="500" autocomplete="off" placeholder="smtp://mail.example.org:587"; small { "The server that takes your mails. One that wants a password: " a href="/settings/alerts" { "more settings" } "." } }
+                    div.field { label for="setup-mail" { "Email address" } input #setup-mail type="email" name="mail" required maxlength="254" autocomplete="email" placeholder="you@example.org"; small { "You will be notified when a module is critical or stops reporting, and when it \
+                     recovers." } }
+                    div.field { label for="setup-relay" { "SMTP server" } input #setup-relay name="relay" required maxlength="500" autocomplete="off" placeholder="smtp://mail.example.org:587"; small { "Your outgoing mail server. If it requires a password, use the " a href="/settings/alerts" { "delivery settings" } "." } }
                 }
-                div.tools { button.button.main disabled[!view.writable] { "Send alerts there" } a.button.quiet href="/settings/way" { "Tell a chat service instead" } }
+                div.tools { button.button.main disabled[!view.writable] { "Enable email alerts" } a.button.quiet href="/settings/way" { "Use a chat service instead" } }
             }
         }
     }
@@ -160,14 +161,14 @@ fn table(view: &View, facts: &Facts) -> Markup {
         return html! {
             div.empty {
                 @if view.fault.is_some() {
-                    strong { "Problems are unknown" } "The last stored states are normal, but they may be out of date."
-                    div.tools { a.button href="/cluster" { "Show the cluster" } }
+                    strong { "Current problems are unknown" } "The last stored states are normal, but they may be out of date."
+                    div.tools { a.button href="/cluster" { "View cluster" } }
                 } @else if !facts.monitors_anything {
-                    strong { "No modules yet" } "Send an agent's file"
+                    strong { "No modules yet" } "Configure an agent to send reports"
                     @if view.may_change() { ", or " a href="/checks/add" { "add a check" } } "."
                 } @else {
-                    strong { "Nothing is broken" } "All modules that have data are within their limits."
-                    div.tools { a.button href="/events" { "Show what happened" } }
+                    strong { "No problems" } "All modules that have data are within their thresholds."
+                    div.tools { a.button href="/events" { "View events" } }
                 }
             }
         };
@@ -184,7 +185,7 @@ fn table(view: &View, facts: &Facts) -> Markup {
     html! {
         @if view.may_change() { form #several method="post" action="/problems/ack" { (view.csrf()) } }
         table.cards {
-            thead { tr { @if view.may_change() { th.mark { span.vh { "Mark" } } } th { "State" } th { "Problem" } th { "Value" } th { "Since" } th { "Told" } th { "Who has it" } } }
+            thead { tr { @if view.may_change() { th.mark { span.vh { "Select" } } } th { "State" } th { "Problem" } th { "Value" } th { "Duration" } th { "Notified" } th { "Acknowledged by" } } }
             @for (title, count, list) in &groups { @if !list.is_empty() {
                 tbody {
                     tr { th colspan=(columns) scope="rowgroup" { (title) " " span { (count) } } }
@@ -192,15 +193,15 @@ fn table(view: &View, facts: &Facts) -> Markup {
                 }
             } }
         }
-        @if view.may_change() { div.several role="group" aria-label="With the marked problems" {
-            strong { "With the marked ones:" } button.button.main form="several" { "Acknowledge" }
+        @if view.may_change() { div.several role="group" aria-label="Actions for the selected problems" {
+            strong { "Selected:" } button.button.main form="several" { "Acknowledge" }
         } }
         @if !held.is_empty() { details #held open[facts.page > 0] {
-            summary.pager { (mark_as("held", &format!("{} suppressed", problems.count(Attention::Suppressed)))) " no notifications are sent for them" }
+            summary.pager { (mark_as("held", &format!("{} suppressed", problems.count(Attention::Suppressed)))) " (no notifications are sent)" }
             table { tbody { @for one in held { tr {
                 td { (mark(one.status_name())) } td.name { (name(one)) } td { (one.held) } td.num { (when(view.now, one.since)) }
             } } } }
-            p.pad { a href="/downtimes" { "Show downtimes" } }
+            p.pad { a href="/downtimes" { "View downtimes" } }
         } }
         (Pager { page: facts.page, more, way: &|page| format!("/?page={page}") }.show())
     }
@@ -223,7 +224,7 @@ fn row(view: &View, facts: &Facts, one: &Problem) -> Markup {
     };
     html! {
         tr class=(one.status_name()) {
-            @if view.may_change() { td.mark { input type="checkbox" name="id" value=(first) form="several" aria-label={"Mark " (short(&one.module, 80)) " on " (one.agent_alias)}; } }
+            @if view.may_change() { td.mark { input type="checkbox" name="id" value=(first) form="several" aria-label={"Select " (short(&one.module, 80)) " on " (one.agent_alias)}; } }
             td.state { (mark(one.status_name())) }
             td.name {
                 (name(one))
@@ -239,29 +240,29 @@ fn row(view: &View, facts: &Facts, one: &Problem) -> Markup {
     }
 }
 
-/// The last message that said that it began.
+/// Renders the channel and delivery status of the problem's latest firing notification.
 fn told(facts: &Facts, one: &Problem) -> Markup {
     let fired = one.told.iter().find(|message| message.kind == elpis_store::MessageKind::Fired);
     html! {
         @match fired {
             Some(message) => { (message.way) small { (fate(message)) } }
-            None if facts.tells => { span.muted { "nobody yet" } }
-            None => { span.muted { "nobody" } }
+            None if facts.tells => { span.muted { "not yet" } }
+            None => { span.muted { "none" } }
         }
     }
 }
 
-/// How a message went, in a few words.
+/// Returns a short description of a notification's delivery status.
 pub(super) fn fate(message: &MessageRow) -> String {
     let clock = |ms: i64| time_as(ms.div_euclid(1000), "%H:%M");
     match message.state.as_str() {
-        "sent" if message.repeated => format!("sent at {}, perhaps twice", clock(message.sent_ms)),
+        "sent" if message.repeated => format!("sent at {}, possibly twice", clock(message.sent_ms)),
         "sent" => format!("sent at {}", clock(message.sent_ms)),
-        "failed" => format!("refused: {}", short(&message.result, 80)),
-        "held" => format!("may have arrived, so it waits for you: {}", short(&message.result, 80)),
+        "failed" => format!("failed: {}", short(&message.result, 80)),
+        "held" => format!("needs review, may have been delivered: {}", short(&message.result, 80)),
         "dropped" => message.result.clone(),
-        _ if message.tries > 0 => format!("tried {} times: {}", message.tries, short(&message.result, 80)),
-        _ => format!("goes at {}", clock(message.due_ms)),
+        _ if message.tries > 0 => format!("attempt {} failed: {}", message.tries, short(&message.result, 80)),
+        _ => format!("scheduled for {}", clock(message.due_ms)),
     }
 }
 
@@ -270,8 +271,8 @@ fn acts(view: &View, one: &Problem, first: ModuleId) -> Markup {
     html! {
         @match &one.owner {
             Some(owner) => { div.acts {
-                span.have { strong { (owner.user) } small { @if owner.note.is_empty() { "until it is over" } @else { "“" (short(&owner.note, 120)) "”" } } }
-                @if view.may_change() { form method="post" action="/problems/release" { (hidden) button.button disabled[!view.writable] { "Hand back" } } }
+                span.have { strong { (owner.user) } small { @if owner.note.is_empty() { "until resolved" } @else { "“" (short(&owner.note, 120)) "”" } } }
+                @if view.may_change() { form method="post" action="/problems/release" { (hidden) button.button disabled[!view.writable] { "Unacknowledge" } } }
             } }
             None if view.may_change() => { form.acts method="post" action="/problems/ack" {
                 (hidden)
@@ -279,20 +280,20 @@ fn acts(view: &View, one: &Problem, first: ModuleId) -> Markup {
                 details.menu id={"snooze-" (first)} { summary.button data-snooze { "Snooze" } div {
                     @for (length, label) in SNOOZE { button name="for" value=(length) disabled[!view.writable] { (label) } }
                     hr;
-                    a href={"/downtimes/new?agent=" (encoded(&one.agent_name)) "&module=" (encoded(&one.module))} data-dialog { "Plan a downtime…" }
+                    a href={"/downtimes/new?agent=" (encoded(&one.agent_name)) "&module=" (encoded(&one.module))} data-dialog { "Schedule downtime…" }
                 } }
             } }
-            None => { span.muted { "nobody" } }
+            None => { span.muted { "none" } }
         }
     }
 }
 
-/// What a form names: several problems, and how long.
+/// Returns the module IDs of the problems selected in a form.
 fn chosen(form: &[(String, String)]) -> Result<Vec<ModuleId>, Refused> {
     let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| id.parse().map(ModuleId));
     let ids: Vec<ModuleId> =
-        ids.collect::<Result<_, _>>().map_err(|_| Refused::bad("that is no problem's id"))?;
-    if ids.is_empty() { Err(Refused::bad("Mark the problems first.")) } else { Ok(ids) }
+        ids.collect::<Result<_, _>>().map_err(|_| Refused::bad("invalid problem ID"))?;
+    if ids.is_empty() { Err(Refused::bad("Select at least one problem.")) } else { Ok(ids) }
 }
 
 fn value<'a>(form: &'a [(String, String)], name: &str) -> &'a str {

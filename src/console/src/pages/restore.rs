@@ -11,7 +11,7 @@ use elpis_store::{ResumeAfterRestore, Store};
 use maud::{Markup, html};
 use std::sync::Arc;
 
-/// Empty unless something is still paused.
+/// Renders the banner, which is empty unless something is still paused.
 pub(super) async fn banner(view: &View, store: &Store) -> Result<Markup, Oops> {
     let (pause, history) = (store.restore_pause().await?, store.history_settings().await?);
     let button = |choice: &str, action: &str| {
@@ -34,7 +34,7 @@ pub(super) async fn banner(view: &View, store: &Store) -> Result<Markup, Oops> {
     })
 }
 
-/// Renders what a notice has between backticks as code.
+/// Renders a notice, formatting the parts between backticks as code.
 pub(super) fn with_code(notice: &str) -> Markup {
     html! { @for (index, part) in notice.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }

@@ -1,4 +1,4 @@
-//! Search over everything: agents, modules, settings. And the keys that lead there.
+//! Global search across agents, modules and settings, and the list of keyboard shortcuts.
 
 use super::layout::{Live, View};
 use super::{Oops, encoded, mark, settings};
@@ -12,7 +12,7 @@ use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Hits of one kind.
+/// Maximum number of results per category.
 const MOST: u32 = 20;
 
 #[derive(Default, Deserialize)]
@@ -36,7 +36,7 @@ pub(crate) async fn show(
         store.ranked_agents(&filter, AgentOrder::Name, None, view.now),
         store.listed_modules(&like, None, MOST, 0),
     )?;
-    // An exact name is what is meant.
+    // Go straight to an agent whose name or alias matches exactly.
     if let Some(row) = agents.iter().find(|row| row.agent.name == text || row.agent.alias == text) {
         return Ok(redirect(&format!("/agents/id:{}", row.agent.id)));
     }
@@ -44,17 +44,17 @@ pub(crate) async fn show(
     let body = html! {
         div.head { h1 { "Search" } span.sub { "for " (text) } }
         @if agents.is_empty() && modules.is_empty() && settings.is_empty() {
-            section.panel { div.empty { strong { "Nothing is called so" } "Names and addresses of agents, names of modules and settings are looked through." } }
+            section.panel { div.empty { strong { "No results" } "The search covers agent names and addresses, module names and settings." } }
         }
         div.stack {
             @if !agents.is_empty() { section.panel {
-                header { h2 { "Agents" } a.end href={"/agents?q=" (encoded(&text))} { "All" } }
+                header { h2 { "Agents" } a.end href={"/agents?q=" (encoded(&text))} { "View all" } }
                 table { tbody { @for row in &agents { tr {
                     td { (mark(row.shown.word())) } td.name { a href={"/agents/id:" (row.agent.id)} { (row.agent.alias) } } td.less.mono { (super::short(&row.agent.address, 40)) }
                 } } } }
             } }
             @if !modules.is_empty() { section.panel {
-                header { h2 { "Modules" } a.end href={"/modules?name=" (encoded(&text))} { "All" } }
+                header { h2 { "Modules" } a.end href={"/modules?name=" (encoded(&text))} { "View all" } }
                 table { tbody { @for row in &modules { tr {
                     td { (mark(row.state.status.word())) } td.name { a href={"/modules/" (row.module.id)} { (super::short(&row.module.name, 120)) } } td { (row.agent_alias) }
                 } } } }
@@ -68,29 +68,29 @@ pub(crate) async fn show(
     Ok(view.show("Search", "", &Live::Refresh(0), &body))
 }
 
-/// What the keyboard does, where nobody types.
+/// The keyboard shortcuts, which are active while no input field has the focus.
 const KEYS: [(&str, &str); 13] = [
-    ("/", "Search everything"),
+    ("/", "Search"),
     ("g p", "Problems"),
     ("g a", "Agents"),
     ("g e", "Events"),
     ("g c", "Cluster"),
     ("g s", "Settings"),
-    ("j k", "Next and previous row"),
+    ("j k", "Next or previous row"),
     ("Enter", "Open the row"),
-    ("x", "Mark the row"),
+    ("x", "Select the row"),
     ("a", "Acknowledge the problem"),
     ("s", "Snooze the problem"),
-    ("u", "Undo what was just saved"),
+    ("u", "Undo the last change"),
     ("Esc", "Close"),
 ];
 
 pub(crate) async fn keys(view: View) -> Response {
     let body = html! {
         section.panel.sheet {
-            header { h1 #keys-head { "Keyboard" } a.button.end href="/" data-close { "Close" } }
+            header { h1 #keys-head { "Keyboard shortcuts" } a.button.end href="/" data-close { "Close" } }
             dl.facts.pad { @for (keys, does) in KEYS { dt { @for key in keys.split(' ') { kbd { (key) } " " } } dd { (does) } } }
         }
     };
-    view.show("Keyboard", "", &Live::Refresh(0), &body)
+    view.show("Keyboard shortcuts", "", &Live::Refresh(0), &body)
 }

@@ -1,4 +1,4 @@
-//! How it is set up: every page of settings with what stands there now.
+//! The Settings index: every settings page with a summary of its current values.
 
 pub(crate) mod alerts;
 pub(crate) mod audit;
@@ -17,49 +17,49 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// A page of settings, and what stands there.
+/// A link to a settings page, with a summary of its current values.
 struct Entry {
     path: &'static str,
     name: &'static str,
     now: String,
 }
 
-/// Pages of settings by what they are about.
+/// Returns the settings pages, grouped by topic.
 async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<Entry>)>, Oops> {
     let store = view.caller.store(app)?;
     let (groups, users, keep) = tokio::try_join!(store.groups(), store.users(), store.keep_days())?;
     let history = store.history_settings().await?;
     let history = match history.enabled {
-        true => format!("numbers move there after {} days", history.days),
-        false => "old numbers in a database of their own".to_owned(),
+        true => format!("numeric data is archived after {} days", history.days),
+        false => "archive old numeric data to a separate database".to_owned(),
     };
     let backups = match store.backups().await?.folder {
-        folder if folder.is_empty() => "none are made yet".to_owned(),
-        folder => format!("in {folder}"),
+        folder if folder.is_empty() => "not configured".to_owned(),
+        folder => format!("stored in {folder}"),
     };
     let ways = store.ways().await?.len();
     let told = if ways == 0 {
-        "nobody is told yet".to_owned()
+        "no notification channels yet (email, chat, webhook)".to_owned()
     } else {
-        format!("rules, and {ways} ways to tell people")
+        format!("alert rules, email delivery; notification channels: {ways}")
     };
     let admins = users.iter().filter(|user| user.is_admin).count();
     let entry = |path, name, now: String| Entry { path, name, now };
-    let days = |n: u32| if n == 0 { "for ever".to_owned() } else { format!("{n} days") };
+    let days = |n: u32| if n == 0 { "forever".to_owned() } else { format!("{n} days") };
     let mut machine =
-        vec![entry("/cluster/certificate", "Certificate", "what browsers and agents see".to_owned())];
+        vec![entry("/cluster/certificate", "Certificate", "the TLS certificate for browsers and agents".to_owned())];
     if view.may_change() {
-        machine.push(entry("/cluster/update", "Update", "one node after the other".to_owned()));
+        machine.push(entry("/cluster/update", "Update", "rolling update, one node at a time".to_owned()));
         machine.push(entry(
             "/cluster/orders",
-            "Orders to the cluster",
-            "add, drain and remove nodes, virtual addresses".to_owned(),
+            "Cluster actions",
+            "add, drain and remove nodes; manage virtual IPs".to_owned(),
         ));
         if app.emergency.is_some() {
             machine.push(entry(
                 "/cluster/emergency",
                 "Emergency login",
-                "a code for this machine's screen".to_owned(),
+                "login code for this machine's local screen".to_owned(),
             ));
         }
     }
@@ -67,33 +67,33 @@ async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<Entry>
         (
             "Alerts",
             vec![
-                entry("/settings/alerts", "Who is told", told),
-                entry("/downtimes", "Downtimes", "when nobody is told".to_owned()),
-                entry("/messages", "Messages", "what was sent, and how it went".to_owned()),
+                entry("/settings/alerts", "Rules and channels", told),
+                entry("/downtimes", "Downtimes", "suppress notifications during maintenance".to_owned()),
+                entry("/messages", "Notifications", "sent notifications and their delivery status".to_owned()),
             ],
         ),
         (
-            "What is watched",
+            "Monitoring",
             vec![
                 entry(
                     "/settings/general",
-                    "All agents",
-                    "time zone, their password, when silence counts".to_owned(),
+                    "General",
+                    "time zone, agent password, no-data detection".to_owned(),
                 ),
                 entry("/settings/groups", "Groups", format!("{} groups", groups.len())),
-                entry("/modules", "Modules", "one setting for many".to_owned()),
+                entry("/modules", "Modules", "bulk edit thresholds and other settings".to_owned()),
             ],
         ),
         (
-            "People",
+            "Access",
             vec![
                 entry(
                     "/settings/users",
                     "Users",
-                    format!("{admins} may change something, {} may look", users.len() - admins),
+                    format!("administrators: {admins}, viewers: {}", users.len() - admins),
                 ),
-                entry("/settings/audit", "Audit", "who changed what".to_owned()),
-                entry("/account", "Account", format!("password of {}", view.caller.name())),
+                entry("/settings/audit", "Audit log", "who changed what".to_owned()),
+                entry("/account", "Account", format!("password for {}", view.caller.name())),
             ],
         ),
         (
@@ -101,9 +101,9 @@ async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<Entry>
             vec![
                 entry(
                     "/settings/keep",
-                    "How long data is kept",
+                    "Retention",
                     format!(
-                        "numbers {}, texts {}, events {}",
+                        "numeric data {}, text data {}, events {}",
                         days(keep.samples),
                         days(keep.texts),
                         days(keep.events)
@@ -113,7 +113,7 @@ async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<Entry>
                 entry("/cluster/backups", "Backups", backups),
             ],
         ),
-        ("These machines", machine),
+        ("System", machine),
     ])
 }
 
@@ -122,7 +122,7 @@ pub(crate) struct Find {
     q: Option<String>,
 }
 
-/// Settings whose name or value holds this text.
+/// Returns the settings pages whose name or summary contains `text`.
 pub(super) async fn found(
     view: &View,
     app: &App,
@@ -146,8 +146,8 @@ pub(crate) async fn index(
         div.head {
             h1 { "Settings" }
             form.tools.end role="search" aria-label="Settings" {
-                input type="search" name="q" value=(text) aria-label="Find a setting" placeholder="Find a setting" maxlength="200";
-                button.button { "Find" }
+                input type="search" name="q" value=(text) aria-label="Search settings" placeholder="Search settings" maxlength="200";
+                button.button { "Search" }
             }
         }
         div.index { @for (name, list) in &sections { @if list.iter().any(|entry| is_it(&entry)) {
@@ -157,16 +157,16 @@ pub(crate) async fn index(
             }
         } } }
         @if !sections.iter().flat_map(|(_, list)| list).any(|entry| is_it(&entry)) {
-            div.empty { strong { "No setting matches" } a href="/settings" { "Show all" } }
+            div.empty { strong { "No matching settings" } a href="/settings" { "Show all" } }
         }
     };
     Ok(view.show("Settings", "Settings", &Live::Refresh(0), &body))
 }
 
 fn crumbs() -> Markup {
-    html! { nav.crumbs aria-label="Where you are" { a href="/settings" { "Settings" } } }
+    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } } }
 }
 
 fn wrong(error: &str) -> Markup {
-    html! { @if !error.is_empty() { p.note.bad role="alert" { strong { "Not done. " } (error) } } }
+    html! { @if !error.is_empty() { p.note.bad role="alert" { strong { "The change failed. " } (error) } } }
 }

@@ -1,4 +1,4 @@
-//! How the whole stands, beside the problems: nodes, modules by state, groups.
+//! The overview panels on the Problems page: fault tolerance, modules by state, and groups.
 
 use super::layout::{View, can_lose};
 use super::{mark, mark_as};
@@ -9,17 +9,17 @@ use maud::{Markup, html};
 pub(super) fn show(view: &View, overview: &Overview) -> Markup {
     html! {
         div.cols.thirds {
-            section.panel { header { h2 { "Survival" } a.end href="/cluster" { "Cluster" } } div.pad { (survival(view)) } }
+            section.panel { header { h2 { "Fault tolerance" } a.end href="/cluster" { "Cluster" } } div.pad { (survival(view)) } }
             section.panel { header { h2 { "Modules" } a.end href="/modules" { (overview.modules.total()) } } div.pad { (share(&overview.modules)) } }
             section.panel { header { h2 { "Groups" } } (groups(&overview.groups)) }
         }
     }
 }
 
-/// How many nodes may die, and why not more.
+/// Renders how many node failures the cluster tolerates, and what limits that number.
 fn survival(view: &View) -> Markup {
     let Some(status) = &view.cluster else {
-        return html! { (mark_as("unknown", "The node agent does not answer")) p.muted { "Monitoring may go on; its state is not known here." } };
+        return html! { (mark_as("unknown", "The node daemon is not responding")) p.muted { "Monitoring may still be running, but this node cannot determine its state." } };
     };
     let state = status.tolerance_state();
     let up = status.nodes.iter().filter(|node| node.state == "up").count();
@@ -28,12 +28,12 @@ fn survival(view: &View) -> Markup {
         @if !status.reason.is_empty() { p.muted { (status.reason) } }
         dl.facts {
             dt { "Nodes up" } dd { (up) " of " (status.nodes.len()) }
-            dt { "Leader" } dd { (status.master.as_deref().unwrap_or("none")) }
+            dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) }
         }
     }
 }
 
-/// How many modules are in a state.
+/// Accessor for the number of modules in one state.
 type Count = fn(&Counts) -> i64;
 
 const STATES: [(&str, Count); 5] = [
@@ -44,7 +44,7 @@ const STATES: [(&str, Count); 5] = [
     ("not_init", |n| n.not_init),
 ];
 
-/// A bar of all modules by state, with its numbers.
+/// Renders a stacked bar of all modules by state, with the counts as its legend.
 fn share(n: &Counts) -> Markup {
     let total = n.total().max(1) as f64;
     let mut at = 0.0;
@@ -68,7 +68,7 @@ fn share(n: &Counts) -> Markup {
 
 fn groups(list: &[GroupRow]) -> Markup {
     html! {
-        @if list.is_empty() { div.empty { "No group has an agent." } }
+        @if list.is_empty() { div.empty { "No groups contain agents." } }
         @else { table { tbody { @for group in list.iter().take(20) { tr {
             td { (mark(group.shown.word())) }
             td.name { a href={"/agents?group=" (group.id)} { @if group.name.is_empty() { "group " (group.id) } @else { (group.name) } } }

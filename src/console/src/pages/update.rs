@@ -1,4 +1,5 @@
-//! A newer version for all nodes: what runs, the image that came, what would be done, how far it is.
+//! The Update page: the running versions, the uploaded image, the update plan and the progress of the
+//! rollout.
 
 use super::layout::{Live, View};
 use super::{mark_as, time_as};
@@ -8,13 +9,13 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 impl View {
-    /// `place`: where this machine was told to fetch images from, or empty. `error`: why the last order was not carried
-    /// out, or empty.
+    /// Renders the Update page. `image_url` is this machine's configured download URL for images, or empty.
+    /// `error` is the reason why the last action failed, or empty.
     pub(crate) fn update(&self, plan: Result<&Plan, &str>, place: &str, error: &str) -> Response {
         let status = self.cluster.as_deref();
         let going = status.and_then(|status| status.update.as_ref()).filter(|update| update.state == "going");
         let body = html! {
-            div.head { h1 { "Update" } a href="/cluster" { "back to the cluster" } }
+            div.head { h1 { "Update" } a href="/cluster" { "Back to cluster" } }
             @if !error.is_empty() { p.note.bad role="alert" { (error) } }
             div.stack {
                 @if let Some(status) = status {
@@ -24,32 +25,32 @@ impl View {
                 @if going.is_some() {
                     form.pad method="post" action="/cluster/update/order" {
                         (self.csrf())
-                        button.button name="order" value="stop" { "Stop the update" }
+                        button.button name="order" value="stop" { "Stop update" }
                     }
                 } @else {
                     (self.take(place))
-                    section.panel.account { header { h2 { "All nodes, one after the other" } } (self.begin(plan)) }
+                    section.panel.account { header { h2 { "Rolling update" } } (self.begin(plan)) }
                 }
             }
-            p.muted { "The same by API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
+            p.muted { "API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
         };
-        // A file that is chosen must stay; a rollout is followed.
+        // Refresh only during a rollout; at other times it would clear the selected file.
         self.show("Update", "Cluster", &Live::Refresh(if going.is_some() { 2 } else { 0 }), &body)
     }
 
     fn take(&self, place: &str) -> Markup {
         html! {
             section.panel.account {
-                header { h2 { "Image" } span.muted { "signed by who made these machines' image" } }
+                header { h2 { "Image" } span.muted { "must be signed by the publisher of the installed image" } }
                 form.pad method="post" action="/cluster/update/image" enctype="multipart/form-data" {
                     (self.csrf())
-                    label { "The file elpis-VERSION.iso" input type="file" name="image" accept=".iso" required; }
-                    button.button.main { "Send it to this node" }
+                    label { "Image file (elpis-VERSION.iso)" input type="file" name="image" accept=".iso" required; }
+                    button.button.main { "Upload to this node" }
                 }
                 form.pad method="post" action="/cluster/update/fetch" {
                     (self.csrf())
-                    label { "Or an address that this node fetches it from" input type="url" name="url" maxlength="2048" placeholder="https://" value=(place) required; }
-                    button.button { "Fetch it" }
+                    label { "Or a URL from which this node downloads the image" input type="url" name="url" maxlength="2048" placeholder="https://" value=(place) required; }
+                    button.button { "Download image" }
                 }
             }
         }
@@ -64,10 +65,10 @@ impl View {
         html! {
             form.pad method="post" action="/cluster/update/order" {
                 (self.csrf())
-                p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (plan.seconds / 60) " minutes. A node "
-                    "gives its work away, starts anew and is watched for a minute before the next one's turn." }
+                p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (plan.seconds / 60) " minutes. Each node "
+                    "is drained, restarted and monitored for a minute before the next one is updated." }
                 @if !plan.against.is_empty() { ul.note { @for text in &plan.against { li { (text) } } } }
-                @if pause { label { input type="checkbox" name="with_pause" value="1"; " Monitoring may pause meanwhile" } }
+                @if pause { label { input type="checkbox" name="with_pause" value="1"; " Allow monitoring to pause during the update" } }
                 button.button.main name="order" value="start" { "Update all nodes" }
             }
         }
@@ -89,16 +90,16 @@ fn versions(status: &Status) -> Markup {
 
 fn rollout(update: &Update) -> Markup {
     let (state, words) = match update.state.as_str() {
-        "going" => ("unknown", "goes on"),
+        "going" => ("unknown", "in progress"),
         "done" => ("normal", "done"),
         _ => ("critical", "stopped"),
     };
     html! {
-        header { h2 { "To version " (update.version) } (mark_as(state, words))
-            span.muted { "begun " (time_as(update.begun_ms / 1000, "%Y-%m-%d %H:%M:%S")) } }
+        header { h2 { "Update to version " (update.version) } (mark_as(state, words))
+            span.muted { "started " (time_as(update.begun_ms / 1000, "%Y-%m-%d %H:%M:%S")) } }
         @if let Some(why) = &update.why { p.note.bad { (why) } }
         table {
-            thead { tr { th { "Node" } th { "From" } th { "Now" } } }
+            thead { tr { th { "Node" } th { "Previous version" } th { "Status" } } }
             tbody {
                 @for node in &update.nodes { tr { td { (node.name) } td { (node.from) } td { (node.text) } } }
             }

@@ -1,15 +1,15 @@
-//! Small things that all pages say in the same way: states, times, values.
+//! Formatting helpers shared by all pages: status badges, times and values.
 
 pub(crate) use elpis_monitor::words::short;
 use elpis_monitor::{Module, ModuleState, Status};
 use maud::{Markup, html};
 
-/// A state: shape, word and colour together.
+/// Renders a status badge, which shows a state as shape, label and colour.
 pub(crate) fn mark(word: &str) -> Markup {
     mark_as(word, state_word(word))
 }
 
-/// A state as people say it.
+/// Returns the label that users see for a state.
 pub(crate) fn state_word(word: &str) -> &str {
     match word {
         "not_init" => "no data yet",
@@ -18,12 +18,12 @@ pub(crate) fn state_word(word: &str) -> &str {
     }
 }
 
-/// A state that answers a question: normal speaks up there, too.
+/// Renders an emphasized status badge, whose label is coloured even for the normal state.
 pub(crate) fn loud(state: &str, label: &str) -> Markup {
     shape(&format!("st loud {state}"), state, label)
 }
 
-/// The shape and colour of a state with another word.
+/// Renders a status badge with a custom label.
 pub(crate) fn mark_as(state: &str, label: &str) -> Markup {
     shape(&format!("st {state}"), state, label)
 }
@@ -46,7 +46,7 @@ fn shape(class: &str, state: &str, label: &str) -> Markup {
     }
 }
 
-/// How long ago, in one or two units.
+/// Formats the time elapsed since `at`, in one or two units.
 pub(crate) fn ago(now: i64, at: i64) -> String {
     if at <= 0 {
         return "never".to_owned();
@@ -61,12 +61,12 @@ pub(crate) fn ago(now: i64, at: i64) -> String {
     }
 }
 
-/// A time in UTC.
+/// Formats a Unix timestamp in UTC.
 pub(crate) fn time_as(at: i64, format: &str) -> String {
     jiff::Timestamp::from_second(at).map_or_else(|_| "?".to_owned(), |time| time.strftime(format).to_string())
 }
 
-/// How long ago, with the time itself at hand.
+/// Renders the time elapsed since `at`, with the exact time as a tooltip.
 pub(crate) fn when(now: i64, at: i64) -> Markup {
     if at <= 0 {
         return html! { span.muted { "never" } };
@@ -78,19 +78,19 @@ pub(crate) fn when(now: i64, at: i64) -> Markup {
     }
 }
 
-/// What its value says, as a sentence.
+/// Describes a module's current value in one sentence.
 pub(crate) fn in_a_sentence(module: &Module, state: &ModuleState) -> String {
     let (value, limit) = (module.value_in_words(&state.data), module.limit_in_words(state.status));
     match state.status {
-        Status::NotInit => "No value has come yet.".to_owned(),
-        _ if state.data.is_empty() => "There is no value.".to_owned(),
-        Status::Unknown => format!("Its last value was {value}."),
-        _ if limit.is_empty() => format!("Its value is {value}."),
-        _ => format!("Its value is {value}; it counts as {limit}."),
+        Status::NotInit => "No data has been received yet.".to_owned(),
+        _ if state.data.is_empty() => "The module has no value.".to_owned(),
+        Status::Unknown => format!("The last value was {value}."),
+        _ if limit.is_empty() => format!("The current value is {value}."),
+        _ => format!("The current value is {value} (threshold: {limit})."),
     }
 }
 
-/// Percent-encoding for one part of a path or query.
+/// Percent-encodes a path segment or a query parameter.
 pub(crate) fn encoded(text: &str) -> String {
     let mut out = String::new();
     for byte in text.bytes() {

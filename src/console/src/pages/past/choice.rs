@@ -1,4 +1,4 @@
-//! PURE: what somebody wants to see of a module's past. All of it is in the address, so that a view can be handed over.
+//! PURE: The options of a module's graph. All of them are encoded in the URL, so that a view can be shared.
 
 use crate::api::time_input::{ClusterClock, TimeInput};
 use crate::refusal::Refused;
@@ -7,7 +7,7 @@ use elpis_monitor::time::{Unit, parse_duration_in};
 use jiff::tz::TimeZone;
 use serde::Deserialize;
 
-/// Ranges that end now.
+/// Preset time ranges that end now: length in seconds, and label.
 pub(super) const SPANS: [(i64, &str); 8] = [
     (3600, "1 h"),
     (6 * 3600, "6 h"),
@@ -18,43 +18,44 @@ pub(super) const SPANS: [(i64, &str); 8] = [
     (365 * 86_400, "1 y"),
     (5 * 365 * 86_400, "5 y"),
 ];
-const CHOOSE: &str = "Choose 1 h, 6 h, 24 h, 7 d, 30 d, 90 d, 1 y or 5 y, or say from when to when";
+const CHOOSE: &str = "Choose 1 h, 6 h, 24 h, 7 d, 30 d, 90 d, 1 y or 5 y, or specify a start and an end";
 const SHORTEST_S: u32 = 60;
 const WEEK_S: i64 = 7 * 86_400;
-/// Other modules in one picture.
+/// Maximum number of modules that can be added to a graph.
 pub(super) const MOST: usize = 8;
 
-/// As it stands in the address.
+/// The graph's query parameters, not yet validated.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Asked {
-    /// A duration up to now.
+    /// Length of a time range that ends now.
     span: Option<String>,
-    /// A time, such as Unix seconds or what a browser's field sends: `2026-12-24T03:10`.
+    /// Start of the time range, such as Unix seconds or the value of a browser's date field:
+    /// `2026-12-24T03:10`.
     from: Option<String>,
     to: Option<String>,
     marks: Option<String>,
     p95: Option<String>,
     before: Option<String>,
-    /// Ids with commas between them.
+    /// Comma-separated IDs of the added modules.
     with: Option<String>,
-    /// One more.
+    /// ID of one more module to add.
     add: Option<String>,
 }
 
-/// What is shown.
+/// The validated graph options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(super) span: (i64, i64),
-    /// When it ends now.
+    /// Length of the time range in seconds, if the range ends now.
     pub(crate) length: Option<i64>,
-    /// Events and alerts.
+    /// Whether to show event and alert markers.
     pub(super) marks: bool,
-    /// A line that the value did not exceed for 95 % of the time.
+    /// Whether to show the 95th percentile: the level that the value did not exceed for 95 % of the time.
     pub(super) p95: bool,
-    /// The same weekdays before.
+    /// Whether to overlay an earlier period with the same weekdays.
     pub(super) before: bool,
     pub(super) with: Vec<u32>,
-    /// The cluster's zone, in which the range is entered.
+    /// The cluster's time zone, in which the range is entered.
     pub(super) zone: TimeZone,
 }
 
@@ -65,7 +66,7 @@ impl Asked {
         let mut with: Vec<u32> = Vec::new();
         for id in listed.map(str::trim).filter(|id| !id.is_empty()) {
             let id = id.parse().map_err(|_| {
-                Refused::bad(format!("{id:?} is no id of a module; several have commas between them"))
+                Refused::bad(format!("{id:?} is not a module ID; separate multiple IDs with commas"))
             })?;
             if !with.contains(&id) {
                 with.push(id);
@@ -73,7 +74,7 @@ impl Asked {
         }
         if with.len() > MOST {
             return Err(Refused::bad(format!(
-                "{} modules are too many for one picture; take some out, so that at most {MOST} are added",
+                "{} modules are too many for one graph; at most {MOST} can be added",
                 with.len()
             )));
         }
@@ -90,12 +91,13 @@ impl Asked {
                 let to = to.unwrap_or(now);
                 if from < 0 || to <= from || to - from > LONGEST_S {
                     return Err(Refused::bad(format!(
-                        "That is no time range: the start has to be before the end, at most five years. {CHOOSE}."
+                        "Invalid time range: the start must be before the end, and the range can span \
+                         at most five years. {CHOOSE}."
                     )));
                 }
                 return Ok(((from, to), None));
             }
-            _ => return Err(Refused::bad(format!("That is no time range. {CHOOSE}."))),
+            _ => return Err(Refused::bad(format!("Invalid time range. {CHOOSE}."))),
         }
         let span = match self.span.as_deref() {
             None => 6 * 3600,
@@ -103,7 +105,7 @@ impl Asked {
                 let range = SHORTEST_S..=u32::try_from(LONGEST_S).unwrap_or(u32::MAX);
                 let span = parse_duration_in(typed, Unit::Seconds, range);
                 i64::from(
-                    span.map_err(|why| Refused::bad(format!("That is no time range: {why}. {CHOOSE}.")))?,
+                    span.map_err(|why| Refused::bad(format!("Invalid time range: {why}. {CHOOSE}.")))?,
                 )
             }
         };
@@ -112,7 +114,7 @@ impl Asked {
 }
 
 impl Choice {
-    /// Names and values of the address, without the time; what is usual is left out.
+    /// Returns the query parameters other than the time range, omitting those with default values.
     pub(super) fn layers(&self) -> Vec<(&'static str, String)> {
         let mut all = Vec::new();
         let mut tell = |is: bool, name, value: String| all.extend(is.then_some((name, value)));
@@ -131,24 +133,25 @@ impl Choice {
         }
     }
 
-    /// What follows the path.
+    /// Returns the query string, including the leading `?`.
     pub(super) fn query(&self) -> String {
         let parts = self.time().into_iter().chain(self.layers());
         let parts: Vec<String> = parts.map(|(name, value)| format!("{name}={value}")).collect();
         format!("?{}", parts.join("&"))
     }
 
-    /// With the same time shown in this length.
+    /// Returns the same options with a time range of `length` seconds that ends now.
     pub(super) fn of_length(&self, length: i64) -> Choice {
         Choice { length: Some(length), ..self.clone() }
     }
 
-    /// Weeks to the time that this one is compared with: the same weekdays, and no overlap.
+    /// Returns how many weeks earlier the comparison period is. It has the same weekdays and does not overlap
+    /// this time range.
     pub(super) fn weeks_before(&self) -> i64 {
         (self.span.1 - self.span.0 + WEEK_S - 1) / WEEK_S
     }
 
-    /// Seconds after which new values can be seen.
+    /// Returns the auto-refresh interval in seconds, or 0 for a fixed time range.
     pub(crate) fn refresh_s(&self) -> u32 {
         match self.length {
             None => 0,
@@ -208,10 +211,10 @@ mod tests {
             ("span=abc", "\"abc\" is not a duration"),
             ("span=99999999999", "is too long"),
             ("from=1&to=x", "to: \"x\" is not a time"),
-            ("to=5", "is no time range"),
+            ("to=5", "Invalid time range"),
             ("from=9&to=9", "before the end"),
             ("from=0&to=1000000000", "at most five years"),
-            ("with=3,x", "\"x\" is no id"),
+            ("with=3,x", "\"x\" is not a module ID"),
             ("with=1,2,3,4,5,6,7,8&add=9", "at most 8"),
         ] {
             let text = asked(query).unwrap_err();

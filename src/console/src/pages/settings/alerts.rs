@@ -1,4 +1,4 @@
-//! Who is told of what: rules, ways, and how messages leave.
+//! The alert settings: rules, compound alerts, notification channels and delivery settings.
 
 use super::crumbs;
 use crate::access::Filled;
@@ -29,19 +29,20 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
     let local_s = app.now() + local_offset_s(&store, app.now()).await?;
     let commands = commands::list(app, &store.ways().await?).await;
     let body = html! {
-        (crumbs()) div.head { h1 { "Alerts" } span.sub { "who is told of what" } a.end href="/messages" { "Messages" } }
+        (crumbs()) div.head { h1 { "Alerts" } span.sub { "rules, notification channels and delivery" } a.end href="/messages" { "Notifications" } }
         div.stack {
         section.panel {
             header { h2 { "Rules" } @if view.may_change() && !ways.is_empty() { a.button.end href="/settings/rule" { "Add a rule" } } }
-            @if rules.is_empty() { div.empty { strong { "No rules yet" } "A rule says which problems are told, and to whom." } }
+            @if rules.is_empty() { div.empty { strong { "No rules yet" } "A rule defines which problems send notifications, and to which channels." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Rules" { table {
-                thead { tr { th { "Rule" } th { "Watches" } th { "When" } th { "Priority" } th { "Tells" } } }
+                thead { tr { th { "Rule" } th { "Applies to" } th { "Condition" } th { "Priority" } th { "Notifies" } } }
                 tbody { @for rule in &rules { (rule_row(rule)) } }
             } } }
         }
         section.panel {
             header { h2 { "Compound alerts" } @if view.may_change() { a.button.end href="/settings/compound" { "Add a compound alert" } } }
-            @if compounds.is_empty() { div.empty { strong { "None" } "One is critical while several modules are, such as both lines of an office." } }
+            @if compounds.is_empty() { div.empty { strong { "No compound alerts yet" } "A compound alert is critical while a combination of modules is, such as both uplinks of \
+             an office." } }
             @else { div.scroll tabindex="0" role="region" aria-label="Compound alerts" { table {
                 thead { tr { th { "Name" } th { "Agent" } th { "Critical while" } } }
                 tbody { @for one in &compounds { tr {
@@ -51,14 +52,14 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
             } } }
         }
         section.panel {
-            header { h2 { "Ways" } @if view.may_change() { a.button.end href="/settings/way" { "Add a way" } } }
-            @if ways.is_empty() { div.empty { strong { "No ways yet" } "A way is a mail address, or a service such as Slack or ntfy." } }
-            @else { div.scroll tabindex="0" role="region" aria-label="Ways" { table { tbody { @for way in &ways { (way_row(view, way, Turn::at(&ways, way, local_s))) } } } } }
+            header { h2 { "Notification channels" } @if view.may_change() { a.button.end href="/settings/way" { "Add a channel" } } }
+            @if ways.is_empty() { div.empty { strong { "No channels yet" } "A channel sends notifications to an email address, or to a service such as Slack or ntfy." } }
+            @else { div.scroll tabindex="0" role="region" aria-label="Notification channels" { table { tbody { @for way in &ways { (way_row(view, way, Turn::at(&ways, way, local_s))) } } } } }
         }
         section.panel {
             header { h2 { "Commands" } span.sub { "on node " (app.link.welcome().name) } }
             @match &commands {
-                Err(error) => { div.empty { strong { "The commands cannot be listed" } (error.text) } }
+                Err(error) => { div.empty { strong { "Cannot list the commands" } (error.text) } }
                 Ok(list) if list.is_empty() => { div.empty {
                     strong { "No commands are installed" } "Channels can run programs that root installs in " (app.commands.display()) " on every node."
                 } }
@@ -99,7 +100,8 @@ fn command_row(command: &AlertCommand) -> Markup {
     } }
 }
 
-/// The delivery settings. Those that few installations need are collapsed until one of them is set or rejected.
+/// Renders the delivery settings. Those that few installations need are collapsed until one of them is set or
+/// rejected.
 fn delivery_fields(delivery: &Delivery, typed: &Wanted, error: &str) -> Markup {
     const OAUTH: &str = "OAuth 2.0 for SMTP";
     const OUTBOUND: &str = "Private certificate authority and HTTP proxy";
@@ -118,7 +120,7 @@ fn delivery_fields(delivery: &Delivery, typed: &Wanted, error: &str) -> Markup {
     }
 }
 
-/// A rule's priority as text and shape.
+/// Renders a rule's priority as a status badge.
 fn priority(name: &'static str) -> Markup {
     mark_as(if ["critical", "warning", "normal"].contains(&name) { name } else { "not_init" }, name)
 }
@@ -129,7 +131,7 @@ fn rule_row(rule: &RuleSettings) -> Markup {
     let of = if rule.group.is_empty() { String::new() } else { format!(" in {}", rule.group) };
     let name = &rule.rule.template.name;
     html! { tr {
-        td.name { a href={"/settings/rule?name=" (encoded(name))} { (name) } @if rule.rule.disabled { small { "off" } }
+        td.name { a href={"/settings/rule?name=" (encoded(name))} { (name) } @if rule.rule.disabled { small { "disabled" } }
             @if !rule.rule.description.is_empty() { small { (short(&rule.rule.description, 120)) } } }
         td { (all(&scope.modules, "all modules")) " on " (all(&scope.agents, "all agents")) (of) }
         td { (rule.rule.template.condition.shown())
@@ -140,17 +142,17 @@ fn rule_row(rule: &RuleSettings) -> Markup {
 }
 
 fn way_row(view: &View, way: &Way, turn: Option<Turn>) -> Markup {
-    // A service's address lets everybody write there.
+    // A webhook URL is a credential: anyone who knows it can post to the service.
     let to = public_part(&way.to);
     html! { tr {
         td.name { a href={"/settings/way?name=" (encoded(&way.name))} { (way.name) } small { (short(&to, 120)) } }
         td {
-            @if way.disabled { (mark_as("not_init", "off")) }
-            @else if let Some(turn) = turn { "now " (turn.way.name) small { "until " (time_as(turn.until, "%a %d %b, %H:%M")) } }
+            @if way.disabled { (mark_as("not_init", "disabled")) }
+            @else if let Some(turn) = turn { "on call: " (turn.way.name) small { "until " (time_as(turn.until, "%a %d %b, %H:%M")) } }
         }
         @if view.may_change() { td.num { form method="post" action="/settings/way" {
             (view.csrf()) input type="hidden" name="name" value=(way.name);
-            button.button name="order" value="test" disabled[!view.writable] { "Send a test" }
+            button.button name="order" value="test" disabled[!view.writable] { "Send test" }
         } } }
     } }
 }
@@ -171,7 +173,7 @@ pub(crate) async fn submit(
     })
 }
 
-/// From the start page of a new cluster: sets everything up, and sends a test message.
+/// Handles the setup form on a new cluster's Problems page: sets up alerting and sends a test notification.
 pub(crate) async fn setup(
     view: View,
     State(app): State<Arc<App>>,
@@ -188,7 +190,7 @@ pub(crate) struct Named {
     name: Option<String>,
 }
 
-/// A thing with a name of its own, and its settings.
+/// The edit form of a named object: a rule, a channel or a compound alert.
 struct Sheet<'a, T: 'static> {
     title: &'a str,
     action: &'a str,
@@ -205,11 +207,11 @@ impl<T> Sheet<'_, T> {
         let shown = if is_new { format!("New {}", self.title) } else { self.name.to_owned() };
         let typed = self.typed.get("name").map_or(self.name, String::as_str);
         let body = html! {
-            nav.crumbs aria-label="Where you are" { a href="/settings" { "Settings" } " / " a href="/settings/alerts" { "Alerts" } }
+            nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href="/settings/alerts" { "Alerts" } }
             div.head { h1 { (shown) } }
             section.panel { form.pad method="post" action=(self.action) {
                 (form::summary(self.settings, self.error)) (view.csrf())
-                @if is_new { div.field { label for="name" { "Name" } input #name name="name" value=(typed) maxlength="100" required autocomplete="off"; }
+                @if is_new { div.field { label for="name" { "Name" } input #name name="name" value=(typed) maxlength="100" required autocomplete="disabled"; }
                     input type="hidden" name="create" value="yes"; }
                 @else { input type="hidden" name="name" value=(self.name); }
                 (form::fields(self.settings, self.of, self.typed, self.error))
@@ -230,7 +232,8 @@ enum Kind {
     Way,
 }
 
-/// The form of the rule or way with this name; without one that has it, of a new one.
+/// Renders the edit form for the object of this kind and name, or the form for a new one if no such object
+/// exists.
 async fn form_of(
     kind: Kind,
     view: &View,
@@ -260,12 +263,12 @@ async fn form_of(
             let way = ways.iter().find(|way| way.name == name);
             let of = &way.map(|way| way.settings(&ways)).unwrap_or_default();
             let name = if way.is_some() { name } else { "" };
-            Sheet { title: "way", action: "/settings/way", name, settings: WAY, of, typed, error }.show(view)
+            Sheet { title: "channel", action: "/settings/way", name, settings: WAY, of, typed, error }.show(view)
         }
     })
 }
 
-/// Whether an object of this kind has the name, ignoring case as the commands do.
+/// Returns whether an object of this kind has the name, ignoring case as the store's commands do.
 async fn exists(kind: Kind, view: &View, app: &App, name: &str) -> Result<bool, Oops> {
     let store = view.caller.store(app)?;
     let names: Vec<String> = match kind {

@@ -1,4 +1,4 @@
-//! Who changed what.
+//! The audit log page.
 
 use super::crumbs;
 use crate::app::App;
@@ -12,7 +12,7 @@ use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Rows on a page.
+/// Number of records per page.
 const ROWS: u32 = 100;
 
 #[derive(Default, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) async fn show(
         html! { tr {
             td.nowrap { time datetime=(time_as(row.timestamp, "%Y-%m-%dT%H:%M:%SZ")) { (time_as(row.timestamp, "%Y-%m-%d %H:%M:%S")) } }
             td.name { (crate::pages::short(&row.user, 80)) small { (row.means) @if !row.address.is_empty() { " from " (row.address) } } }
-            td { (row.operation) @if row.refused { " " (crate::pages::mark_as("critical", "refused")) } }
+            td { (row.operation) @if row.refused { " " (crate::pages::mark_as("critical", "rejected")) } }
             td.text { (crate::pages::short(&row.summary, 400)) }
             @if view.may_change() { td {
                 @if !row.refused && row.objects > 0 && matches!(row.operation.as_str(), "module set" | "module set many" | "agent set" | "agent set many" | "undo") {
@@ -48,19 +48,19 @@ pub(crate) async fn show(
         } }
     };
     let body = html! {
-        (crumbs()) div.head { h1 { "Audit" } span.sub { "who changed what, kept for 400 days" } }
+        (crumbs()) div.head { h1 { "Audit log" } span.sub { "who changed what; retained for 400 days" } }
         section.panel {
-            form.pad.tools method="get" role="search" aria-label="Audit" {
+            form.pad.tools method="get" role="search" aria-label="Audit log" {
                 input type="search" name="user" value=(user) placeholder="User" aria-label="User" maxlength="150";
                 button.button { "Filter" }
             }
-            @if rows.is_empty() { div.empty { strong { "Nothing yet" } "Each change stands here with its old and new values." } }
-            @else { div.scroll tabindex="0" role="region" aria-label="Audit" { table {
-                thead { tr { th { "Time (UTC)" } th { "Who" } th { "What" } th { "It came to" } @if view.may_change() { th { span.vh { "Undo" } } } } }
+            @if rows.is_empty() { div.empty { strong { "No audit records" } "Every change is listed here with its old and new values." } }
+            @else { div.scroll tabindex="0" role="region" aria-label="Audit log" { table {
+                thead { tr { th { "Time (UTC)" } th { "User" } th { "Operation" } th { "Result" } @if view.may_change() { th { span.vh { "Undo" } } } } }
                 tbody { @for one in &rows { (row(one)) } }
             } } }
-            @if let Some(before) = older { nav.pager aria-label="Pages" { a.button href={"/settings/audit?user=" (crate::pages::encoded(&user)) "&before=" (before)} rel="next" { "Older" } } }
+            @if let Some(before) = older { nav.pager aria-label="Pagination" { a.button href={"/settings/audit?user=" (crate::pages::encoded(&user)) "&before=" (before)} rel="next" { "Older" } } }
         }
     };
-    Ok(view.show("Audit", "Settings", &Live::Refresh(0), &body))
+    Ok(view.show("Audit log", "Settings", &Live::Refresh(0), &body))
 }

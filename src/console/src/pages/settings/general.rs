@@ -1,4 +1,4 @@
-//! What holds for all agents, as a form.
+//! The General settings page: cluster-wide settings that apply to all agents.
 
 use super::crumbs;
 use crate::access::Filled;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Response, Oops> {
     let general = view.caller.store(app)?.general().await?;
     let body = html! {
-        (crumbs()) div.head { h1 { "All agents" } span.sub { "on every node" } }
+        (crumbs()) div.head { h1 { "General" } span.sub { "settings for all agents, on every node" } }
         section.panel { form.pad method="post" action="/settings/general" {
             (form::summary(GENERAL, error))
             (view.csrf())
@@ -24,7 +24,7 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
             @if view.may_change() { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.show("All agents", "Settings", &Live::Refresh(0), &body))
+    Ok(view.show("General", "Settings", &Live::Refresh(0), &body))
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, Oops> {

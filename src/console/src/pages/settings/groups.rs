@@ -1,4 +1,4 @@
-//! Groups of agents: listed, added, changed, deleted.
+//! The Groups page: lists, adds, edits and deletes agent groups.
 
 use super::{crumbs, wrong};
 use crate::access::Filled;
@@ -26,23 +26,23 @@ async fn page(view: &View, store: &Store, typed: &Wanted, error: &str) -> Result
     let parent =
         |group: &Group| groups.iter().find(|one| one.id == group.parent).map_or("", |one| one.name.as_str());
     let body = html! {
-        (crumbs()) div.head { h1 { "Groups" } span.sub { "of agents" } }
+        (crumbs()) div.head { h1 { "Groups" } span.sub { "for organizing agents" } }
         (wrong(error))
         div.cols {
             section.panel { div.scroll { table {
-                thead { tr { th { "Group" } th { "Within" } th.num { "Agents" } @if view.may_change() { th { span.vh { "Change" } } } } }
+                thead { tr { th { "Group" } th { "Parent group" } th.num { "Agents" } @if view.may_change() { th { span.vh { "Actions" } } } } }
                 tbody { @for group in &groups { tr {
-                    td.name { a href={"/agents?group=" (group.id)} { (group.name) } @if !group.password.expose().is_empty() { small { "new agents need its password" } } }
+                    td.name { a href={"/agents?group=" (group.id)} { (group.name) } @if !group.password.expose().is_empty() { small { "new agents need the group password" } } }
                     td { (parent(group)) }
                     td.num { (agents(group.id)) }
                     @if view.may_change() { td {
-                        details { summary.button { "Change" }
+                        details { summary.button { "Edit" }
                             form.pad method="post" action="/settings/groups" {
                                 (view.csrf()) input type="hidden" name="group" value=(group.name);
                                 @let id = format!("g{}", group.id);
                                 div.field { label for={(id) "n"} { "Name" } input id={(id) "n"} name="name" value=(group.name) maxlength="100" required; }
-                                div.field { label for={(id) "p"} { "Within" } select id={(id) "p"} name="parent" { (options(parent(group))) } }
-                                div.field { label for={(id) "w"} { "Password for new agents" } input id={(id) "w"} name="group_password" maxlength="100" autocomplete="off" placeholder="unchanged"; small { "A single dash takes it away." } }
+                                div.field { label for={(id) "p"} { "Parent group" } select id={(id) "p"} name="parent" { (options(parent(group))) } }
+                                div.field { label for={(id) "w"} { "Password for new agents" } input id={(id) "w"} name="group_password" maxlength="100" autocomplete="off" placeholder="unchanged"; small { "Enter a single dash (-) to remove the password." } }
                                 div.tools { button.button name="order" value="set" { "Save group" } @if agents(group.id) == 0 { button.button.danger name="order" value="delete" { "Delete group" } } }
                             }
                         }
@@ -53,8 +53,8 @@ async fn page(view: &View, store: &Store, typed: &Wanted, error: &str) -> Result
                 header { h2 { "Add a group" } }
                 form.pad method="post" action="/settings/groups" {
                     (view.csrf())
-                    div.field { label for="name" { "Name" } input #name name="name" value=(get("name")) maxlength="100" required autocomplete="off"; small { "As agents' files give it in group." } }
-                    div.field { label for="parent" { "Within" } select #parent name="parent" { (options(get("parent"))) } }
+                    div.field { label for="name" { "Name" } input #name name="name" value=(get("name")) maxlength="100" required autocomplete="off"; small { "Must match the group attribute in agent reports." } }
+                    div.field { label for="parent" { "Parent group" } select #parent name="parent" { (options(get("parent"))) } }
                     button.button.main name="order" value="add" disabled[!view.writable] { "Add group" }
                 }
             } }

@@ -1,4 +1,4 @@
-//! Where old samples go, as a form, with how far that is.
+//! The History database page: the archiving settings and the archiving progress.
 
 use super::crumbs;
 use crate::access::Filled;
@@ -15,13 +15,13 @@ use maud::{Markup, html};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// A box that is marked comes with the form, another one does not.
+/// Name of the "same host" checkbox. Browsers submit a checkbox only if it is checked.
 const SAME_HOST: &str = "same_host";
 
 async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Response, Oops> {
     let (history, keep, state) = standing(&view.caller, app).await?;
     let body = html! {
-        (crumbs()) div.head { h1 { "History database" } span.sub { "old data, out of the way of the new" } }
+        (crumbs()) div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
         @if let Some(notice) = history.hold_notice() {
             form.note method="post" action="/settings/history/release-hold" {
                 p { (restore::with_code(&notice)) }
@@ -37,8 +37,9 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
                 (view.csrf())
                 input type="hidden" name="was.url" value="";
                 input type="hidden" name="url" value="here";
-                p { "Two of the nodes keep old numbers in a database of their own, beside the main one." }
-                div.tools { button.button.main disabled[!view.writable] { "Run it on the nodes" } }
+                p { "Two of the nodes can store old numeric data in a separate database, alongside the \
+                 main one." }
+                div.tools { button.button.main disabled[!view.writable] { "Run on the cluster's nodes" } }
             } }
         }
         section.panel { form.pad method="post" action="/settings/history" {
@@ -47,15 +48,15 @@ async fn sheet(view: &View, app: &App, typed: &Wanted, error: &str) -> Result<Re
             (form::fields(HISTORY, &history, typed, error))
             (form::fields(HISTORY_KEEP, &keep, typed, error))
             @if view.may_change() {
-                div.field { label { input type="checkbox" name=(SAME_HOST) value="yes" checked[typed.contains_key(SAME_HOST)]; " It may run on the machine of the main database" } }
-                div.tools { button.button.main disabled[!view.writable] { @if history.enabled { "Save settings" } @else { "Begin to move" } } }
+                div.field { label { input type="checkbox" name=(SAME_HOST) value="yes" checked[typed.contains_key(SAME_HOST)]; " Allow it to run on the same host as the main database" } }
+                div.tools { button.button.main disabled[!view.writable] { @if history.enabled { "Save settings" } @else { "Start archiving" } } }
             }
         } }
         @if (history.enabled || history.hold.paused) && view.may_change() {
             section.panel { form.pad method="post" action="/settings/history/off" {
                 (view.csrf())
                 p { "Stop archiving. Archived data stays visible, and data that is waiting to be archived stays in the main database." }
-                div.tools { button.button disabled[!view.writable] { "Switch off" } }
+                div.tools { button.button disabled[!view.writable] { "Stop archiving" } }
             } }
         }
     };
@@ -72,19 +73,19 @@ fn facts(state: &Value) -> Markup {
     let problem = state["problem"].as_str().unwrap_or_default();
     html! {
         (wrong_server(problem))
-        section.panel { header { h2 { "How far it is" } } dl.facts.pad {
-            dt { "Server" } dd { @if problem.is_empty() { "answers" } @else { "cannot be used now" } }
+        section.panel { header { h2 { "Progress" } } dl.facts.pad {
+            dt { "Server" } dd { @if problem.is_empty() { "available" } @else { "unavailable" } }
             @if let Some(nodes) = state["nodes"].as_array().filter(|nodes| !nodes.is_empty()) {
-                dt { "On" } dd { @for (index, node) in nodes.iter().filter_map(Value::as_str).enumerate() {
+                dt { "Nodes" } dd { @for (index, node) in nodes.iter().filter_map(Value::as_str).enumerate() {
                     @if index > 0 { ", " } (node)
                 } }
             }
-            dt { "Numbers copied" } dd { (state["rows"]) }
-            dt { "Copied" } dd { (time(&state["copied_until"])) }
-            dt { "Only there" } dd { (time(&state["watermark"])) }
+            dt { "Numeric samples copied" } dd { (state["rows"]) }
+            dt { "Data copied" } dd { (time(&state["copied_until"])) }
+            dt { "Data only in the history database" } dd { (time(&state["watermark"])) }
             @if events_move {
                 dt { "Events copied" } dd { (events["rows"]) ", " (time(&events["copied_until"])) }
-                dt { "Events only there" } dd { (time(&events["watermark"])) }
+                dt { "Events only in the history database" } dd { (time(&events["watermark"])) }
             }
         } }
     }
@@ -104,7 +105,8 @@ pub(crate) async fn submit(
     Filled(typed): Filled<Wanted>,
 ) -> Result<Response, Oops> {
     let (mut wanted, _) = form::changed(&typed);
-    // How long texts are kept has to be said when they begin to move, even if it stays as it is.
+    // Enabling text archiving requires an explicit text retention, so submit that field even if it is
+    // unchanged.
     if let (true, Some(keep)) = (wanted.contains_key("text_days"), typed.get("text_keep")) {
         wanted.insert("text_keep".to_owned(), keep.clone());
     }

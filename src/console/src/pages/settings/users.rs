@@ -1,4 +1,4 @@
-//! People who may sign in.
+//! The Users page: lists, adds and deletes console users, and sets their roles.
 
 use super::{crumbs, wrong};
 use crate::access::Filled;
@@ -26,7 +26,7 @@ async fn page(
     let get = |name: &str| typed.get(name).map_or("", String::as_str);
     let roles = |chosen: Role| {
         html! { @for one in [Role::Reader, Role::Admin] {
-            option value=(one.word()) selected[one == chosen] { @match one { Role::Reader => { "Reader: looks at everything" } Role::Admin => { "Administrator: changes everything" } } }
+            option value=(one.word()) selected[one == chosen] { @match one { Role::Reader => { "Viewer: read-only access" } Role::Admin => { "Administrator: full access" } } }
         } }
     };
     let row = |user: &UserRow| {
@@ -43,21 +43,21 @@ async fn page(
         } }
     };
     let body = html! {
-        (crumbs()) div.head { h1 { "Users" } span.sub { "who may sign in" } }
+        (crumbs()) div.head { h1 { "Users" } span.sub { "accounts that can sign in" } }
         (wrong(error))
         @if let Some((name, password)) = made {
-            p.note.info role="status" { (name) " may sign in with the password " strong.mono { (password) } ". It is shown this once, and has to be changed at the first sign-in." }
+            p.note.info role="status" { (name) " can sign in with the password " strong.mono { (password) } ". It is shown only once and must be changed at the first sign-in." }
         }
         div.cols {
             section.panel { div.scroll { table {
-                thead { tr { th { "Name" } th { "Role" } th.num { "Last sign-in" } @if view.may_change() { th { span.vh { "Change" } } } } }
+                thead { tr { th { "Name" } th { "Role" } th.num { "Last sign-in" } @if view.may_change() { th { span.vh { "Actions" } } } } }
                 tbody { @for user in &users { (row(user)) } }
             } } }
             @if view.may_change() { section.panel {
                 header { h2 { "Add a user" } }
                 form.pad method="post" action="/settings/users" {
                     (view.csrf())
-                    div.field { label for="name" { "Name to sign in with" } input #name name="name" value=(get("name")) maxlength="150" required autocomplete="off" spellcheck="false"; }
+                    div.field { label for="name" { "Username" } input #name name="name" value=(get("name")) maxlength="150" required autocomplete="off" spellcheck="false"; }
                     div.field { label for="role" { "Role" } select #role name="role" { (roles(Role::from_word(get("role")).unwrap_or_default())) } }
                     button.button.main name="order" value="add" disabled[!view.writable] { "Add user" }
                 }
