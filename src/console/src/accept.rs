@@ -1,4 +1,5 @@
-//! A machine that waits is let in by the six words of its own screen: the node agent does it, the status says how far it is.
+//! Adds a waiting machine to the cluster, using the six-word join code on that machine's screen. The node
+//! daemon performs the join, and the cluster status reports its progress.
 
 use crate::access::{Caller, Filled};
 use crate::api::{Answer, read};
@@ -24,19 +25,20 @@ struct Machine {
 
 async fn begin(caller: &Caller, app: &App, machine: &Machine) -> Result<Value, Refused> {
     let body = json!({ "address": machine.address, "words": machine.words });
-    // What a person mistyped may be anything, the words themselves too.
+    // Audit only the first word of the address: mistyped input may contain anything, including the join code.
     let address: String =
         machine.address.split_whitespace().next().unwrap_or_default().chars().take(64).collect();
     caller.cluster(app, "/v1/cluster/accept", &body, &format!("accept {address}")).await
 }
 
-/// `POST /api/v1/cluster/accept {"address": "10.0.0.7", "words": "…"}`; it goes on after the answer.
+/// `POST /api/v1/cluster/accept {"address": "10.0.0.7", "words": "…"}`. The join continues in the background
+/// after the response.
 pub(crate) async fn by_api(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let machine: Machine = read(&body)?;
     Ok(Json(begin(&caller, &app, &machine).await?).into_response())
 }
 
-/// `GET /api/v1/cluster/accept`: who waits, and how far the last one is.
+/// `GET /api/v1/cluster/accept`: returns the waiting machines and the progress of the latest join.
 pub(crate) async fn how_far(_: Caller, State(app): State<Arc<App>>) -> Answer {
     let status = app.node.get().await;
     let status = status.as_deref().map_err(|error| Refused::unavailable(error.to_string()))?;
@@ -74,7 +76,7 @@ pub(crate) async fn submit(
 ) -> Result<Response, Oops> {
     let machine = Machine { address: form.address, words: form.words };
     Ok(match begin(&view.caller, &app, &machine).await {
-        // The cluster's page is live and says how far it is.
+        // The cluster page updates live and shows the progress of the join.
         Ok(_) => Redirect::to("/cluster").into_response(),
         Err(refused) => (refused.status, view.accept(&machine.address, &refused.text)).into_response(),
     })

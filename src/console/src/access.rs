@@ -1,5 +1,5 @@
-//! Who asks, what they may do, and the only way to the database: a handler reaches it through a [`Caller`], which exists
-//! where an operation was found to be allowed.
+//! Authentication and authorization. Handlers can reach the database only through a [`Caller`], which is
+//! created after the operation's permission check has passed.
 
 mod agents_password;
 mod certificates;
@@ -35,24 +35,25 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A node agent waits for a master by itself.
+/// Timeout for a request to the node daemon. It is long because the daemon itself waits for a master to be
+/// elected.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Somebody who was recognised, and how.
+/// An authenticated user and the authentication method.
 #[derive(Clone, Debug)]
 pub(crate) struct Who {
     pub(crate) name: String,
     pub(crate) means: &'static str,
-    /// Where the request came from; empty = this machine.
+    /// The client's IP address; empty for the local socket.
     pub(crate) address: String,
     pub(crate) role: Role,
 }
 
-/// Somebody who may carry out the operation that the request asks for.
+/// A principal who is authorized to perform the requested operation.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     who: Who,
-    /// Name of the operation, as the audit has it.
+    /// The operation's name in the audit log.
     operation: &'static str,
     needs: Right,
 }
@@ -62,12 +63,13 @@ impl FromRequestParts<Arc<App>> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<App>) -> Result<Caller, Refused> {
         let caller = parts.extensions.get::<Caller>().cloned();
-        caller.ok_or_else(|| Refused::new(StatusCode::UNAUTHORIZED, "sign in first: POST /sign-in"))
+        caller.ok_or_else(|| Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in"))
     }
 }
 
 impl Caller {
-    /// Whoever has the link of a message: it acknowledges what the message told of, and nothing else.
+    /// Creates the caller for the acknowledgement link in a notification. The link authorizes acknowledging
+    /// that notification's problems and nothing else.
     pub(crate) fn by_link(name: &str, address: Option<IpAddr>) -> Caller {
         let address = address.map_or_else(String::new, |ip| ip.to_string());
         let who = Who { name: name.to_owned(), means: "link", address, role: Role::Reader };
@@ -78,21 +80,24 @@ impl Caller {
         &self.who.name
     }
 
-    /// Whether pages offer changes.
+    /// Returns whether the caller has write permission, and therefore whether pages show controls that make
+    /// changes.
     pub(crate) fn may_change(&self) -> bool {
         self.who.role.may(Right::Change)
     }
 
-    /// For reading, as far as this caller sees.
+    /// Returns the store for reading on behalf of this caller.
     pub(crate) fn store(&self, app: &App) -> Result<Store, Refused> {
-        // The verdict lags behind a recovery by the timeout of its read; the lease does not.
+        // After a recovery, the health status lags by its read timeout but the lease does not, so check the
+        // lease first.
         if app.link.gate().session_if_valid().is_none() {
             app.health.check_readable()?;
         }
         app.db.store()
     }
 
-    /// Ways to tell people. Who may change nothing sees no more of a web address than its host: it is often a key.
+    /// Returns the notification channels. For viewers, URLs are reduced to their host, because they often
+    /// contain a secret.
     pub(crate) async fn ways(&self, app: &App) -> Result<Vec<Way>, Refused> {
         let mut ways = self.store(app)?.ways().await?;
         if !self.may_change() {
@@ -101,7 +106,7 @@ impl Caller {
         Ok(ways)
     }
 
-    /// How messages leave, in the same way.
+    /// Returns the delivery settings. For viewers, the heartbeat URL is reduced to its host.
     pub(crate) async fn delivery(&self, app: &App) -> Result<Delivery, Refused> {
         let mut delivery = self.store(app)?.delivery().await?;
         if !self.may_change() {
@@ -113,18 +118,18 @@ impl Caller {
     fn by(&self) -> Result<By, Refused> {
         if self.needs == Right::Read {
             return Err(Refused::internal(format!(
-                "{} is no operation that changes something",
+                "{} is a read-only operation and cannot make changes",
                 self.operation
             )));
         }
         let mut key = [0; 16];
         rand::fill(&mut key)
-            .map_err(|_| Refused::internal("this machine gives no random numbers; restart it"))?;
+            .map_err(|_| Refused::internal("the system's random number generator failed; restart this machine"))?;
         let Who { name, means, address, .. } = self.who.clone();
         Ok(By { user: name, means, address, operation: self.operation.to_owned(), key })
     }
 
-    /// Carries out a change, with its row of the audit.
+    /// Executes a command and writes its audit log entry.
     pub(crate) async fn order<C: Command>(
         &self,
         app: &App,
@@ -137,7 +142,8 @@ impl Caller {
         done
     }
 
-    /// A deletion: when it is sent again and finds nothing, the first try has done it.
+    /// Executes a delete command. "Not found" on a retry counts as success, because the first attempt deleted
+    /// the object.
     pub(crate) async fn remove<C: Command<Done = ()>>(&self, app: &App, command: &C) -> Result<(), Refused> {
         let (by, now) = (&self.by()?, app.now());
         let removes = app
@@ -148,7 +154,7 @@ impl Caller {
         done
     }
 
-    /// Says what a change would touch, and changes nothing.
+    /// Returns the objects that a command would change, without changing them.
     pub(crate) async fn try_out<C: Command>(
         &self,
         app: &App,
@@ -159,20 +165,21 @@ impl Caller {
         app.db.write(|store, writer| async move { store.try_out(&writer, command, now).await }).await
     }
 
-    /// Records what was changed on this node, outside of the database.
+    /// Writes an audit log entry for a change that was made on this node, outside the database.
     pub(crate) async fn note(&self, app: &App, what: &str) -> Result<(), Refused> {
         let (by, now) = (&self.by()?, app.now());
         self.log(true);
         let noted =
             app.db.write(|store, writer| async move { store.note_order(&writer, by, what, now).await });
-        // It stands already, and the journal says so.
+        // The change has already been made and logged to the journal, so do not fail the request.
         if let Err(refused) = noted.await {
-            tracing::warn!(operation = self.operation, why = %refused.text, "the order is not in the audit");
+            tracing::warn!(operation = self.operation, why = %refused.text, "cannot write the change to the audit log");
         }
         Ok(())
     }
 
-    /// Has the node agent do something, without any need of the database. `what`: for the audit, which the cluster keeps.
+    /// Sends a command to the node daemon; works without the database. `description` is recorded in the
+    /// cluster's audit log.
     pub(crate) async fn cluster(
         &self,
         app: &App,
@@ -194,26 +201,26 @@ impl Caller {
         let line =
             json!({ "who": format!("{} ({} from {from})", self.who.name, self.who.means), "what": what });
         if let Err(refused) = ask(app, "/v1/audit", &line).await {
-            tracing::warn!(what, why = %refused.text, "the order is not in the cluster's audit");
+            tracing::warn!(what, why = %refused.text, "cannot write the command to the cluster's audit log");
         }
     }
 
     fn log(&self, done: bool) {
         let Who { name, means, address, .. } = &self.who;
-        tracing::info!(user = %name, means, %address, operation = self.operation, done, "ordered");
+        tracing::info!(user = %name, means, %address, operation = self.operation, done, "command executed");
     }
 }
 
-/// Asks the node agent.
+/// Sends a POST request to the node daemon and returns its response.
 pub(crate) async fn ask(app: &App, path: &str, body: &Value) -> Result<Value, Refused> {
     let asked = elpis_node_api::request::<Value>(&app.node.socket, Method::POST, path, Some(body));
     let done = tokio::time::timeout(PATIENCE, asked).await;
     let done = done
-        .map_err(|_| Refused::unavailable("The node agent does not answer; look at the cluster's page."))?;
+        .map_err(|_| Refused::unavailable("The node daemon did not respond. Check the Cluster page."))?;
     done.map_err(refusal)
 }
 
-/// The node agent's own words, with its status.
+/// Converts a node daemon error, preserving its message and HTTP status.
 pub(crate) fn refusal(error: LinkError) -> Refused {
     match error {
         LinkError::Refused { status, error } => {

@@ -1,5 +1,6 @@
-//! Questions that fail because the database moves are asked again: a page opened in the second of a failover comes a
-//! second later, not as an error. Changes are not: they have their own rule ([`Caller::order`](crate::access::Caller::order)).
+//! Retries reads that fail during a database failover, so that a page requested at that moment loads a second
+//! later instead of showing an error. Writes are not retried here; they have their own rules
+//! ([`Caller::execute`](crate::access::Caller::execute)).
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -9,11 +10,11 @@ use axum::response::Response;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Nothing is asked again after this; the command line waits three seconds for an answer.
+/// Time after which retries stop. It is below the CLI's response timeout of three seconds.
 const LIMIT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Marks the answer to a request that may succeed in a moment: why it did not.
+/// A response extension that marks a transient failure and holds its reason.
 #[derive(Clone, Debug)]
 pub(crate) struct Passing(pub(crate) String);
 
@@ -21,7 +22,7 @@ pub(crate) async fn ask(request: Request, next: Next) -> Response {
     if request.method() != Method::GET {
         return said(next.run(request).await);
     }
-    // A question has no body.
+    // A GET request has no body, so it can be rebuilt from its parts.
     let (parts, _) = request.into_parts();
     let until = Instant::now() + LIMIT;
     let run = || next.clone().run(Request::from_parts(parts.clone(), Body::empty()));
@@ -31,7 +32,7 @@ pub(crate) async fn ask(request: Request, next: Next) -> Response {
             tokio::time::sleep(PAUSE).await;
             run().await
         };
-        // The reason is better than no answer in time.
+        // At the deadline, return the last error instead of letting the client time out.
         let Ok(answer) = tokio::time::timeout_at(until, again).await else { break };
         response = answer;
     }
@@ -42,10 +43,10 @@ fn passing(response: &Response) -> bool {
     response.extensions().get::<Passing>().is_some()
 }
 
-/// Once, not for each time that it was asked.
+/// Logs a transient failure once per request, not once per attempt.
 fn said(response: Response) -> Response {
     if let Some(Passing(why)) = response.extensions().get() {
-        tracing::warn!(%why, "the database did not do it");
+        tracing::warn!(%why, "database request failed");
     }
     response
 }

@@ -1,5 +1,5 @@
-//! The API: JSON for the command line (on the local socket, without sign-in) and for programs (over TLS, signed in). Which
-//! operation is where stands in [`operations`](crate::operations).
+//! The JSON API, for the CLI (on the local socket, without sign-in) and for other clients (over TLS, signed
+//! in). The routes are defined in [`operations`](crate::operations).
 
 pub(crate) mod agents;
 pub(crate) mod alerts;
@@ -40,37 +40,38 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use time_input::{ClusterClock, TimeInput};
 
-/// Bytes of a request's body.
+/// Maximum size of a request body, in bytes.
 pub(crate) const BODY: usize = 4 << 20;
-/// Most events or values of one answer.
+/// Maximum number of events or samples in one response.
 const MOST: u32 = 10_000;
-/// Slots younger than this may still be on their way into the ledger.
+/// Runs scheduled within this many seconds may not have reached the run history yet.
 const ON_THE_WAY_S: i64 = 30;
-/// Older runs are deleted, and would count as missed.
+/// Retention of the run history, in seconds. Older runs have been deleted and would count as missed.
 const LEDGER_RETENTION_S: i64 = 7 * 86_400;
-/// Objects named in the answer to an order.
+/// Maximum number of changed objects listed in the response to a command.
 const NAMED: usize = 100;
 
 pub(crate) type Answer = Result<Response, Refused>;
 
-/// What is nowhere.
+/// Fallback handler for unknown API paths.
 pub(crate) async fn unknown() -> Refused {
-    Refused::missing("there is nothing at this path of the API; programs of different versions?")
+    Refused::missing("unknown API path; the client and the server may run different versions")
 }
 
 fn json_text(value: &Value) -> Response {
     ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
-/// Body as JSON, with an error in our shape.
+/// Parses a JSON request body, and reports failures in the API's error format.
 pub(crate) fn read<T: DeserializeOwned>(body: &Bytes) -> Result<T, Refused> {
-    serde_json::from_slice(body).map_err(|e| Refused::bad(format!("the request's body cannot be used: {e}")))
+    serde_json::from_slice(body).map_err(|e| Refused::bad(format!("invalid request body: {e}")))
 }
 
-/// Settings as they would be typed: programs send numbers and `true`, too.
+/// Converts a JSON object to setting values in text form. API clients may also send numbers, booleans and
+/// `null`.
 pub(crate) fn wanted(settings: &Value) -> Result<Wanted, Refused> {
     let Some(settings) = settings.as_object() else {
-        return Err(Refused::bad("settings are an object, such as {\"interval\": 60}"));
+        return Err(Refused::bad("settings must be an object, such as {\"interval\": 60}"));
     };
     let typed = |(name, value): (&String, &Value)| {
         let value = match value {
@@ -78,14 +79,14 @@ pub(crate) fn wanted(settings: &Value) -> Result<Wanted, Refused> {
             Value::Bool(is) => if *is { "yes" } else { "no" }.to_owned(),
             Value::Number(number) => number.to_string(),
             Value::Null => String::new(),
-            _ => return Err(Refused::bad(format!("{name}: a list or an object is no value of a setting"))),
+            _ => return Err(Refused::bad(format!("{name}: the value must not be a list or an object"))),
         };
         Ok((name.clone(), value))
     };
     settings.iter().map(typed).collect()
 }
 
-/// What an order touched, and how to take it back.
+/// Returns the objects that a command changed, and the audit entry with which to undo it.
 fn touched<T>(done: &Ordered<T>) -> Value {
     let mut answer = objects(&done.touched);
     answer["undo"] = json!(done.undo());
@@ -99,7 +100,7 @@ fn objects(touched: &[Touched]) -> Value {
 fn module_id(text: &str) -> Result<ModuleId, Refused> {
     text.parse()
         .map(ModuleId)
-        .map_err(|_| Refused::bad(format!("{text:?} is no module id; `elpis module list` shows them")))
+        .map_err(|_| Refused::bad(format!("{text:?} is not a valid module ID; `elpis module list` shows the IDs")))
 }
 
 #[derive(Deserialize)]
@@ -117,14 +118,14 @@ pub(crate) struct Span {
 pub(crate) async fn ledger(caller: Caller, State(app): State<Arc<App>>, Query(span): Query<Span>) -> Answer {
     let store = caller.store(&app)?;
     let (from, to) = ClusterClock::read(&store, app.now()).await?.parse_range(&span.from, &span.to)?;
-    // Slots in the future are not missed.
+    // Future runs must not count as missed.
     let to = to.unwrap_or(app.now() - ON_THE_WAY_S).min(app.now());
     let from = match from {
         Some(from) => from,
         None => store.first_scheduled().await?.unwrap_or(to).max(app.now() - LEDGER_RETENTION_S).min(to),
     };
     if from > to {
-        return Err(Refused::bad(format!("the span ends ({to}) before it begins ({from})")));
+        return Err(Refused::bad(format!("the time range ends ({to}) before it begins ({from})")));
     }
     let report = store.ledger_check(from, to).await?;
     Ok(Json(report).into_response())

@@ -1,4 +1,4 @@
-//! What every request works with.
+//! The state shared by all request handlers.
 
 use crate::ConsoleConfig;
 use crate::access::Db;
@@ -14,9 +14,9 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Passwords checked at the same time: each takes 19 MiB for a while.
+/// Maximum number of concurrent password hash computations; each needs 19 MiB of memory.
 const HASHING: usize = 2;
-/// Live pages at the same time.
+/// Maximum number of concurrent live page streams.
 pub(crate) const LIVE: usize = 64;
 
 pub(crate) struct App {
@@ -29,17 +29,17 @@ pub(crate) struct App {
     pub(crate) hashing: Semaphore,
     pub(crate) live: Arc<Semaphore>,
     pub(crate) metrics: Metrics,
-    /// What `GET /metrics` over TLS has to bring.
+    /// The bearer token that `GET /metrics` requires over TLS.
     pub(crate) metrics_token: String,
-    /// What the TLS port shows.
+    /// The resolver for the TLS port's certificate.
     pub(crate) shown: Arc<Shown>,
-    /// Where an order fetches a newer image from when it names no address.
+    /// The default URL from which update images are downloaded.
     pub(crate) updates: Option<String>,
-    /// Folder of the code for an emergency login; `None` = there is no screen for one.
+    /// The directory of the emergency login code; `None` if this node has no status screen.
     pub(crate) emergency: Option<PathBuf>,
-    /// The folder of alert commands.
+    /// The directory of alert commands.
     pub(crate) commands: PathBuf,
-    /// Ends what goes on for long.
+    /// Cancels long-running tasks at shutdown.
     pub(crate) stop: CancellationToken,
 }
 
@@ -70,17 +70,17 @@ impl App {
         }
     }
 
-    /// Cluster time in Unix seconds.
+    /// Returns the cluster time in Unix seconds.
     pub(crate) fn now(&self) -> i64 {
         self.now_ms() / 1000
     }
 
-    /// The same in milliseconds.
+    /// Returns the cluster time in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
         self.link.cluster_now_ms()
     }
 
-    /// Live pages open now.
+    /// Returns the number of open live page streams.
     pub(crate) fn live_streams(&self) -> usize {
         LIVE.saturating_sub(self.live.available_permits())
     }

@@ -1,4 +1,4 @@
-//! What stands behind the question mark of an address. What cannot be used is answered in our words, as a page or as JSON.
+//! Query-string extractor that reports invalid input in the console's own error format, as a page or as JSON.
 
 use crate::pages::Oops;
 use crate::refusal::Refused;
@@ -7,7 +7,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use serde::de::DeserializeOwned;
 
-/// In the place of axum's own.
+/// A replacement for axum's `Query` extractor.
 #[derive(Debug)]
 pub(crate) struct Query<T>(pub(crate) T);
 
@@ -21,7 +21,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
                 let why = error.body_text();
                 let why = why.strip_prefix("Failed to deserialize query string: ").unwrap_or(&why);
                 let text = format!(
-                    "the address cannot be used: {why}; correct what follows its question mark, or take it out"
+                    "invalid query string: {why}; correct it or remove it from the URL"
                 );
                 Err(answer(parts.uri.path(), Refused::bad(text)))
             }
@@ -29,7 +29,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
     }
 }
 
-/// A refusal as who asks at this path expects it.
+/// Renders an error as JSON for API paths and as an HTML page otherwise.
 pub(crate) fn answer(path: &str, refused: Refused) -> Response {
     match path.starts_with("/api/") || path.starts_with("/v1/") {
         true => refused.into_response(),

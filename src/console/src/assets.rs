@@ -1,4 +1,5 @@
-//! Style and script, built in; their names carry a hash, so that a browser keeps them until they change.
+//! The embedded stylesheet, script and icon. Their file names contain a content hash, so browsers can cache
+//! them until they change.
 
 use crate::access::sessions::hex;
 use aws_lc_rs::digest;
@@ -9,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use std::sync::LazyLock;
 
 struct Asset {
-    /// `style.0123456789abcdef.css`
+    /// File name with the content hash, such as `style.0123456789abcdef.css`.
     name: String,
     kind: &'static str,
     text: &'static str,

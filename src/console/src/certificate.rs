@@ -1,4 +1,4 @@
-//! The certificate that this node shows browsers and agents: looked at, given by the operator, taken back.
+//! Shows, replaces and resets the TLS certificate that this node presents to browsers and agents.
 
 use crate::access::sign_in::Nothing;
 use crate::access::{Caller, Filled};
@@ -18,19 +18,19 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// A form doubles what it sends, at most.
+/// Maximum size of the certificate form, in bytes. Form encoding can make the PEM text several times larger.
 pub(crate) const FORM: usize = 3 * LONGEST;
 
-/// What is shown now.
+/// The certificate that is currently in use.
 #[derive(Clone, Debug)]
 pub(crate) struct Shown {
     pub(crate) node: String,
     pub(crate) facts: Facts,
-    /// By the operator.
+    /// Whether it is a custom certificate installed by an operator.
     pub(crate) given: bool,
-    /// Why the operator's is not shown.
+    /// The reason why the custom certificate is not in use.
     pub(crate) trouble: Option<String>,
-    /// Said when it ends soon, or has ended.
+    /// A warning if the certificate expires soon or has expired.
     pub(crate) ends_soon: Option<String>,
 }
 
@@ -55,14 +55,15 @@ fn told(app: &App) -> Value {
     })
 }
 
-/// One that a console of this cluster, or of the lost one whose backup it came from, was given. The database has it.
+/// A custom certificate stored in the database, by a console of this cluster or of the cluster whose backup
+/// was restored.
 pub(crate) struct Kept {
     pub(crate) node: String,
     pub(crate) facts: Facts,
     pem: Secret,
 }
 
-/// All but the one that is shown now.
+/// Returns the stored certificates other than the one in use.
 async fn kept(caller: &Caller, app: &App) -> Result<Vec<Kept>, Refused> {
     let shown = app.shown.facts().0.sha256;
     let all = caller.store(app)?.certificates().await?.into_iter().filter_map(|(node, pem)| {
@@ -83,49 +84,49 @@ pub(crate) async fn kept_by_api(caller: Caller, State(app): State<Arc<App>>) -> 
 pub(crate) struct Given {
     #[serde(default)]
     pem: String,
-    /// In place of it: the node whose certificate the database has.
+    /// Alternative to `pem`: the node whose stored certificate to use.
     #[serde(default)]
     kept: String,
 }
 
 /// `POST /api/v1/certificate {"pem": "chain and key"}`.
 pub(crate) async fn give_by_api(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
-    // The reader's own words might repeat what was sent, and that may be a key.
+    // Discard the parser's error message: it may quote the body, which contains a private key.
     let given = read(&body).map_err(|_| {
-        Refused::bad("the request's body has to be {\"pem\": \"…\"} or {\"kept\": \"NODE\"}".to_owned())
+        Refused::bad("the request body must be {\"pem\": \"…\"} or {\"kept\": \"NODE\"}".to_owned())
     })?;
     give(&caller, &app, given).await?;
     Ok(Json(told(&app)).into_response())
 }
 
-/// `DELETE /api/v1/certificate`: the machine's own again.
+/// `DELETE /api/v1/certificate`: reverts to the node's self-signed certificate.
 pub(crate) async fn take_back_by_api(caller: Caller, State(app): State<Arc<App>>) -> Answer {
     take_back(&caller, &app).await?;
     Ok(Json(told(&app)).into_response())
 }
 
-/// Kept for console and Tentacle server of this node, and shown from now on.
+/// Saves a custom certificate for this node's console and Tentacle server, and starts using it.
 async fn give(caller: &Caller, app: &Arc<App>, given: Given) -> Result<(), Refused> {
     let pem = match given.kept.as_str() {
         "" => given.pem,
         node => {
             let found = kept(caller, app).await?.into_iter().find(|kept| kept.node == node);
-            let none = || Refused::missing(format!("the database has no other certificate of {node}"));
+            let none = || Refused::missing(format!("the database has no other certificate for {node}"));
             found.ok_or_else(none)?.pem.expose().to_owned()
         }
     };
     let facts = given::check(pem.as_bytes(), app.now())
-        .map_err(|why| Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("not taken: {why}")))?;
+        .map_err(|why| Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("certificate rejected: {why}")))?;
     change(app, move |shown| shown.give(pem.as_bytes())).await?;
     caller.note(app, &format!("certificate for {}, SHA-256 {}", facts.names.join(", "), facts.sha256)).await
 }
 
 async fn take_back(caller: &Caller, app: &Arc<App>) -> Result<(), Refused> {
     change(app, elpis_tls::Shown::take_back).await?;
-    caller.note(app, "the machine's own certificate again").await
+    caller.note(app, "reverted to the self-signed certificate").await
 }
 
-/// It writes a file.
+/// Runs a certificate change on a blocking thread, because it writes a file.
 async fn change(
     app: &Arc<App>,
     work: impl FnOnce(&elpis_tls::Shown) -> std::io::Result<()> + Send + 'static,
@@ -133,7 +134,7 @@ async fn change(
     let shown = app.shown.clone();
     let done = tokio::task::spawn_blocking(move || work(&shown)).await;
     done.unwrap_or_else(|error| Err(std::io::Error::other(error))).map_err(|error| {
-        let text = format!("the certificate cannot be kept: {error}; is the disk full?");
+        let text = format!("cannot save the certificate: {error}; check whether the disk is full");
         Refused::new(StatusCode::INTERNAL_SERVER_ERROR, text)
     })
 }
@@ -142,7 +143,8 @@ pub(crate) async fn page(view: View, State(app): State<Arc<App>>) -> Response {
     show(&view, &app, "").await
 }
 
-/// Without the database, those that it has are left out: the page works without it.
+/// Renders the certificate page. If the database is unavailable, the stored certificates are omitted so that
+/// the page still works.
 async fn show(view: &View, app: &App, error: &str) -> Response {
     let kept = kept(&view.caller, app).await.unwrap_or_default();
     view.certificate(&Shown::of(app), &kept, error)
@@ -161,12 +163,12 @@ pub(crate) async fn own(view: View, State(app): State<Arc<App>>, _: Filled<Nothi
 async fn answer(view: &View, app: &App, done: Result<(), Refused>) -> Response {
     match done {
         Ok(()) => Redirect::to("/cluster/certificate").into_response(),
-        // What was sent holds a key, and is not shown again.
+        // Do not echo the submitted text: it contains a private key.
         Err(refused) => (refused.status, show(view, app, &refused.text).await).into_response(),
     }
 }
 
-/// To be given to agents that verify it.
+/// Serves the certificate as a file, for agents that verify it.
 pub(crate) async fn file(_: View, State(app): State<Arc<App>>) -> Response {
     let name = format!("attachment; filename=\"{}.pem\"", app.link.welcome().name);
     ([(CONTENT_TYPE, "application/x-pem-file".to_owned()), (CONTENT_DISPOSITION, name)], app.shown.pem())

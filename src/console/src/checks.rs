@@ -1,4 +1,4 @@
-//! The page on which a network check is added.
+//! The page for adding a network check.
 
 use crate::access::Filled;
 use crate::api::checks::{CheckOrder, add_one};

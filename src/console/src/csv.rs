@@ -3,10 +3,10 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 
-/// Without it, Excel reads UTF-8 in the local code page.
+/// Without the byte order mark, Excel reads UTF-8 in the local code page.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// A download with this file name.
+/// Returns a CSV download with the given file name.
 pub(crate) fn response(file_name: &str, content: &str) -> Response {
     let headers = [
         (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),

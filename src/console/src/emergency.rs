@@ -1,6 +1,6 @@
-//! An emergency login at an appliance's own screen. There is none until an administrator makes a code for this machine; the
-//! code is good once. Only its hash is kept, in this service's folder, where the status screen compares and spends it:
-//! neither cluster nor database have to work for that.
+//! Emergency login at an appliance's local screen. It is disabled until an administrator creates a single-use
+//! code for this machine. Only the code's hash is stored, in the console's data directory, where the status
+//! screen verifies and consumes it. This works without the cluster and the database.
 
 use crate::access::sign_in::{Origin, hash, is_right};
 use crate::access::{Caller, Filled, secrets};
@@ -24,9 +24,9 @@ use std::sync::Arc;
 const FILE: &str = "emergency.json";
 const VERSION: u32 = 1;
 const LONGEST: u64 = 4096;
-/// Wrong tries that end a code.
+/// Number of failed attempts that invalidate a code.
 const TRIES: u32 = 5;
-/// Hexadecimal digits of a code, 80 random bits; and how many stand together.
+/// Number of hexadecimal digits in a code (80 random bits), and in each displayed group.
 const DIGITS: usize = 20;
 const TOGETHER: usize = 4;
 
@@ -34,31 +34,31 @@ const TOGETHER: usize = 4;
 struct Kept {
     version: u32,
     hash: String,
-    /// That are left.
+    /// The number of attempts left.
     tries: u32,
-    /// Unix seconds.
+    /// Creation time, in Unix seconds.
     made: i64,
 }
 
-/// Makes a code; an earlier one is good no more.
+/// Creates a code, which invalidates any earlier one.
 fn make(folder: &Path, made: i64) -> Result<String> {
     let random = secrets::random()?;
     let digits: Vec<char> = random.chars().take(DIGITS).collect();
     let groups = digits.chunks(TOGETHER).map(|group| group.iter().collect::<String>());
     let code = groups.collect::<Vec<_>>().join("-");
-    let hash = hash(&plain(&code), Origin::Made).ok_or_else(|| Error::other("no hash can be made"))?;
+    let hash = hash(&plain(&code), Origin::Made).ok_or_else(|| Error::other("cannot hash the code"))?;
     let kept = serde_json::to_vec(&Kept { version: VERSION, hash, tries: TRIES, made })?;
     durable::write_whole(&folder.join(FILE), &kept, 0o600)?;
     Ok(code)
 }
 
-/// As it is hashed: a person types it as it comes.
+/// Normalizes a code for hashing, so that case and separators do not matter.
 fn plain(code: &str) -> String {
     code.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 
-/// The file, and what is kept in it; `None` = there is no code. Root opens it, too, in a folder that is this service's: no
-/// link leads it elsewhere.
+/// Opens and parses the code file; returns `None` if there is no code. Symbolic links are not followed,
+/// because root also opens this file in a directory that the console's user owns.
 fn kept(folder: &Path) -> Result<Option<(File, Kept)>> {
     let mut options = File::options();
     let opened =
@@ -68,7 +68,7 @@ fn kept(folder: &Path) -> Result<Option<(File, Kept)>> {
         opened => opened?,
     };
     if !file.metadata()?.is_file() {
-        return Err(Error::other(format!("{FILE} is no file")));
+        return Err(Error::other(format!("{FILE} is not a regular file")));
     }
     let mut bytes = Vec::new();
     (&mut file).take(LONGEST).read_to_end(&mut bytes)?;
@@ -80,18 +80,20 @@ fn take_back(folder: &Path) -> Result<()> {
     durable::remove(&folder.join(FILE))
 }
 
-/// Spends this machine's code: it opens one login. `folder`: the console's.
+/// Verifies and consumes this machine's code, which permits one login. `dir` is the console's data directory.
 ///
 /// # Errors
-/// Why it opens nothing, in words for the person who typed it.
+/// If there is no code, the code is wrong, or the file cannot be accessed. The message is meant for the
+/// person at the screen.
 pub fn spend(folder: &Path, typed: &str) -> std::result::Result<(), String> {
-    let cannot = |error: Error| format!("nothing was opened: {error}");
-    let none = "there is no code for this machine: an administrator makes one on its console, Orders, Emergency login";
+    let cannot = |error: Error| format!("login failed: {error}");
+    let none = "there is no code for this machine: an administrator can create one in its console under Cluster > \
+     Actions > Emergency login";
     let (mut file, mut kept) = kept(folder).map_err(cannot)?.ok_or(none)?;
-    // Counted first: whoever pulls the plug has had his try.
+    // Count the attempt before verifying it, so that cutting the power does not yield a free attempt.
     kept.tries = kept.tries.saturating_sub(1);
     let text = serde_json::to_vec(&kept).map_err(|error| cannot(error.into()))?;
-    // In its place, so that it stays the console's.
+    // Rewrite the file in place, so that the console's user remains its owner.
     let written = file.set_len(0).and_then(|()| file.rewind()).and_then(|()| file.write_all(&text));
     written.and_then(|()| file.sync_all()).map_err(cannot)?;
     let right = is_right(&plain(typed), &kept.hash);
@@ -100,21 +102,23 @@ pub fn spend(folder: &Path, typed: &str) -> std::result::Result<(), String> {
     }
     match (right, kept.tries) {
         (true, _) => Ok(()),
-        (false, 0) => Err("the code is wrong, for the fifth time: it opens nothing any more".to_owned()),
-        (false, left) => Err(format!("the code is wrong; {left} more tries")),
+        (false, 0) => Err("incorrect code; after five failed attempts, the code is no longer valid".to_owned()),
+        (false, left) => Err(format!("incorrect code; attempts left: {left}")),
     }
 }
 
-/// Where the code is kept; only an appliance has a status screen.
+/// Returns the directory of the code file. Fails unless this node is an appliance, because only appliances
+/// have a status screen.
 fn folder(app: &App) -> std::result::Result<PathBuf, Refused> {
     app.emergency.clone().ok_or_else(|| {
         Refused::missing(
-            "This node is no appliance: its machine is its owner's, and so are the ways into it.",
+            "Emergency login is available only on appliances. On this node, use the operating system's \
+             own login.",
         )
     })
 }
 
-/// It reads and writes files, and hashes.
+/// Runs `work` on a blocking thread, because it accesses files and hashes the code.
 async fn worked<T: Send + 'static>(
     app: &App,
     work: impl FnOnce(&Path) -> Result<T> + Send + 'static,
@@ -122,10 +126,10 @@ async fn worked<T: Send + 'static>(
     let folder = folder(app)?;
     let done = tokio::task::spawn_blocking(move || work(&folder)).await;
     done.unwrap_or_else(|error| Err(Error::other(error)))
-        .map_err(|error| Refused::internal(format!("the code cannot be kept: {error}; is the disk full?")))
+        .map_err(|error| Refused::internal(format!("cannot access the emergency login code: {error}; check whether the disk is full")))
 }
 
-/// Since when there is a code, in Unix seconds.
+/// Returns the creation time of the current code in Unix seconds, or `None` if there is no code.
 async fn made(app: &App) -> std::result::Result<Option<i64>, Refused> {
     worked(app, |folder| Ok(kept(folder)?.map(|(_, kept)| kept.made))).await
 }
@@ -133,13 +137,13 @@ async fn made(app: &App) -> std::result::Result<Option<i64>, Refused> {
 async fn new_code(caller: &Caller, app: &App) -> std::result::Result<String, Refused> {
     let now = app.now();
     let code = worked(app, move |folder| make(folder, now)).await?;
-    caller.note(app, "a code for an emergency login at this machine's screen is made").await?;
+    caller.note(app, "created an emergency login code for this machine's screen").await?;
     Ok(code)
 }
 
 async fn no_code(caller: &Caller, app: &App) -> std::result::Result<(), Refused> {
     worked(app, take_back).await?;
-    caller.note(app, "the code for an emergency login is taken back").await
+    caller.note(app, "revoked the emergency login code").await
 }
 
 fn told(app: &App, made: Option<i64>) -> Value {
@@ -150,7 +154,7 @@ pub(crate) async fn by_api(_: Caller, State(app): State<Arc<App>>) -> Answer {
     Ok(Json(told(&app, made(&app).await?)).into_response())
 }
 
-/// `POST /api/v1/emergency-login`: the code is in the answer, and nowhere else.
+/// `POST /api/v1/emergency-login`: creates a code. The response is the only place where the code appears.
 pub(crate) async fn make_by_api(caller: Caller, State(app): State<Arc<App>>) -> Answer {
     let code = new_code(&caller, &app).await?;
     let mut told = told(&app, made(&app).await?);
@@ -184,7 +188,7 @@ pub(crate) async fn submit(
             no_code(&view.caller, &app).await?;
             None
         }
-        _ => return Err(Refused::bad("There are the orders make and take-back.").into()),
+        _ => return Err(Refused::bad("Unknown action; use make or take-back.").into()),
     };
     Ok(view.emergency(&app.link.welcome().name, made(&app).await?, code.as_deref()))
 }
@@ -201,12 +205,12 @@ mod tests {
         let first = make(folder.path(), 7).unwrap();
         let code = make(folder.path(), 8).unwrap();
         assert_eq!((code.len(), code.matches('-').count()), (24, 4), "{code}");
-        assert!(spend(folder.path(), &first).unwrap_err().contains("4 more tries"), "that one is over");
+        assert!(spend(folder.path(), &first).unwrap_err().contains("attempts left: 4"), "a new code must invalidate the previous one");
         assert_eq!(kept(folder.path()).unwrap().map(|(_, kept)| kept.made), Some(8));
         let file = std::fs::read_to_string(folder.path().join(FILE)).unwrap();
         assert!(!file.contains(&code) && !file.contains(&plain(&code)), "{file}");
         assert_eq!(spend(folder.path(), &code.to_uppercase().replace('-', " ")), Ok(()));
-        assert!(spend(folder.path(), &code).is_err(), "good once");
+        assert!(spend(folder.path(), &code).is_err(), "a code must be single-use");
     }
 
     #[test]
@@ -222,11 +226,11 @@ mod tests {
         assert!(spend(folder.path(), "").unwrap_err().contains("no code"));
         take_back(folder.path()).unwrap();
         take_back(folder.path()).unwrap();
-        // Whoever took the console over leads root nowhere.
+        // A compromised console must not be able to redirect root to another file with a symbolic link.
         let other = folder.path().join("other");
         std::fs::write(&other, "kept").unwrap();
         std::os::unix::fs::symlink(&other, folder.path().join(FILE)).unwrap();
-        assert!(spend(folder.path(), "").unwrap_err().contains("nothing was opened"));
+        assert!(spend(folder.path(), "").unwrap_err().contains("login failed"));
         assert_eq!(std::fs::read(&other).unwrap(), b"kept");
     }
 }

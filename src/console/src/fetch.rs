@@ -1,5 +1,5 @@
-//! A file of the web as a body: the image of a newer version, which the node fetches itself. Whose it is says its own
-//! signature; TLS is for those who do not want it known.
+//! Downloads an update image as a streaming body. The image's signature proves its authenticity; TLS only
+//! adds confidentiality.
 
 use bytes::Bytes;
 use elpis_monitor::channel::parse_url;
@@ -12,15 +12,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Until the head of an answer is there. What follows is watched by who takes it.
+/// Timeout for the response headers. The consumer of the body applies its own timeout.
 const ANSWER: Duration = Duration::from_secs(30);
-/// Places that one address may lead to.
+/// Maximum number of redirects.
 const MOVES: usize = 5;
 
-/// Asks for `address`, `http://` or `https://`, and follows where it leads, but not out of TLS.
+/// Starts downloading an `http://` or `https://` URL. Follows redirects, except from HTTPS to HTTP.
 ///
 /// # Errors
-/// What is wrong with the address, or what the server says.
+/// If the URL is invalid, the request fails or times out, or the server responds with an error status.
 pub async fn fetch(address: &str, settings: &OutboundSettings) -> Result<Fetched, String> {
     let body = request(address, settings).await?;
     let broke = Arc::new(OnceLock::new());
@@ -33,20 +33,20 @@ pub async fn fetch(address: &str, settings: &OutboundSettings) -> Result<Fetched
     Ok(Fetched { body: body.boxed_unsync(), broke })
 }
 
-/// A file on its way.
+/// A download in progress.
 #[derive(Debug)]
 pub struct Fetched {
-    /// To be read.
+    /// The response body.
     pub body: UnsyncBoxBody<Bytes, reqwest::Error>,
     broke: Arc<OnceLock<String>>,
 }
 
-/// How a file ended: who takes it only sees that there is no more.
+/// The outcome of a download, for callers whose consumer of the body sees only that the stream ended.
 #[derive(Clone, Debug)]
 pub struct Ending(Arc<OnceLock<String>>);
 
 impl Fetched {
-    /// To be asked when it has been read.
+    /// Returns a handle with which to check the outcome after the body has been read.
     #[must_use]
     pub fn ending(&self) -> Ending {
         Ending(self.broke.clone())
@@ -54,17 +54,17 @@ impl Fetched {
 }
 
 impl Ending {
-    /// Why there was no more, when its server broke off.
+    /// Returns an error message if the download was interrupted.
     #[must_use]
     pub fn broke(&self) -> Option<String> {
         let why = self.0.get()?;
-        Some(format!("no image was fetched: its server broke off half way ({why}); try again"))
+        Some(format!("cannot download the image: the transfer was interrupted ({why}); try again"))
     }
 }
 
 async fn request(address: &str, settings: &OutboundSettings) -> Result<Body, String> {
     let url = parse_url(address)
-        .map_err(|why| format!("that is no address as https://HOST/elpis-VERSION.iso: {why}"))?;
+        .map_err(|why| format!("expected a URL such as https://HOST/elpis-VERSION.iso: {why}"))?;
     let host = url.host_str().unwrap_or_default().to_owned();
     let redirects = Policy::custom(|attempt| match check_redirect(attempt.previous(), attempt.url()) {
         Ok(()) => attempt.follow(),
@@ -72,21 +72,21 @@ async fn request(address: &str, settings: &OutboundSettings) -> Result<Body, Str
     });
     let outbound = Outbound::new(settings)?;
     let response = timeout(ANSWER, outbound.http_with_redirects(redirects)?.get(url).send()).await;
-    let response = response.map_err(|_| format!("{host} does not answer within {} s", ANSWER.as_secs()))?;
+    let response = response.map_err(|_| format!("{host} did not respond within {} s", ANSWER.as_secs()))?;
     let response = response.map_err(|error| format!("{host}: {}", outbound.describe_error(&error)))?;
     if !response.status().is_success() {
-        return Err(format!("{} answers {}", response.url().host_str().unwrap_or(&host), response.status()));
+        return Err(format!("{} responded with {}", response.url().host_str().unwrap_or(&host), response.status()));
     }
     Ok(response.into())
 }
 
 fn check_redirect(previous: &[Url], next: &Url) -> Result<(), String> {
     if previous.len() > MOVES {
-        return Err(format!("it redirects more than {MOVES} times"));
+        return Err(format!("the server redirected more than {MOVES} times"));
     }
     if next.scheme() != "https" && previous.iter().any(|url| url.scheme() == "https") {
         return Err(format!(
-            "it redirects from HTTPS to unencrypted HTTP at {}",
+            "the server redirected from HTTPS to unencrypted HTTP at {}",
             next.host_str().unwrap_or_default()
         ));
     }

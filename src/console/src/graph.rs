@@ -1,58 +1,59 @@
-//! PURE: the picture of a module's past, within a page and as a file of its own.
+//! Renders a module's history as an SVG chart, embedded in a page or as a standalone file. Performs no I/O.
 
 use elpis_monitor::graph::Point;
 use elpis_monitor::words::number;
 use maud::{Markup, PreEscaped, html};
 
-/// One module, or the same one at another time.
+/// One series of the chart: a module's values, possibly from another period for comparison.
 pub(crate) struct Line {
-    /// How it looks.
+    /// The CSS class that styles the series.
     pub(crate) class: String,
     pub(crate) points: Vec<Point>,
-    /// Value at the end.
+    /// The value at the end of the time range.
     pub(crate) last: Option<f64>,
 }
 
-/// Something that happened.
+/// A marker for an event or an alert.
 pub(crate) struct Mark {
     pub(crate) at: i64,
-    /// As a state is called.
+    /// The CSS class, which is the name of a state.
     pub(crate) class: &'static str,
     pub(crate) is_alert: bool,
     pub(crate) text: String,
 }
 
-/// What is drawn.
+/// The contents of a chart.
 pub(crate) struct Picture<'a> {
-    /// The first one with a band from its lowest to its highest values.
+    /// The series. The first one is drawn with a min-max band.
     pub(crate) lines: &'a [Line],
     pub(crate) span: (i64, i64),
     pub(crate) unknown: &'a [(i64, i64)],
-    /// Range of warning and of critical values; an end may be infinite.
+    /// The warning and critical ranges; a bound may be infinite.
     pub(crate) warning: Option<(f64, f64)>,
     pub(crate) critical: Option<(f64, f64)>,
-    /// Steps between 0 and 1, no band.
+    /// Whether the values are boolean, which are drawn as steps between 0 and 1 without a band.
     pub(crate) boolean: bool,
     pub(crate) p95: Option<f64>,
     pub(crate) marks: &'a [Mark],
     pub(crate) title: &'a str,
 }
 
-/// Values beyond are drawn at the end of the axis.
+/// Values of greater magnitude are clamped to the end of the axis.
 const FAR: f64 = 1e150;
-/// Where values are drawn, in per cent of the picture's height: text has its place in per cent, too, and never shrinks.
+/// Top and bottom of the plot area, in percent of the chart's height. Text is positioned in percent too, so
+/// it is never scaled.
 const TOP: f64 = 4.0;
 const BOTTOM: f64 = 90.0;
 
-/// A diamond, and a triangle that points down.
+/// SVG paths of the markers: a diamond for alerts and a downward triangle for events.
 const ALERT: &str = "M0-6 6 0 0 6-6 0Z";
 const EVENT: &str = "M-5-5H5L0 4Z";
-/// Size of the picture in a file of its own, and of a line of its legend.
+/// Size of the chart in a standalone file, and the height of a legend row, in pixels.
 const FILE: (usize, usize) = (1000, 320);
 const KEY: usize = 20;
 
 impl Picture<'_> {
-    /// A file that needs no page around it. `keys`: class and text of each line of its legend.
+    /// Renders a standalone SVG file. `legend` holds the CSS class and the text of each legend row.
     pub(crate) fn file(&self, keys: &[(String, String)]) -> String {
         let height = FILE.1 + 60 + keys.len() * KEY;
         let markup = html! {
@@ -68,7 +69,7 @@ impl Picture<'_> {
                 }
             }
         };
-        // XML has no such characters, however they are written.
+        // XML does not allow these characters, even when escaped.
         markup
             .into_string()
             .chars()
@@ -76,7 +77,7 @@ impl Picture<'_> {
             .collect()
     }
 
-    /// Ends of the value axis, and the distance of its lines.
+    /// Returns the minimum, the maximum and the grid step of the value axis.
     fn scale(&self) -> (f64, f64, f64) {
         if self.boolean {
             return (-0.1, 1.1, 1.0);
@@ -89,9 +90,9 @@ impl Picture<'_> {
         if !low.is_finite() || !high.is_finite() {
             return (0.0, 1.0, 0.5);
         }
-        // Far ends are held, so that their distance is a number too.
+        // Clamp extreme bounds so that their difference stays finite.
         let (low, high) = (low.clamp(-FAR, FAR), high.clamp(-FAR, FAR));
-        // Zero belongs to it unless the values move far away from it.
+        // Include zero unless the values are far from it relative to their range.
         let low = if low > 0.0 && low < (high - low) * 3.0 { 0.0 } else { low };
         let room = (high - low).max(high.abs().max(low.abs()) * 0.02).max(1e-9);
         let step = round_step(room / 4.0);
@@ -116,7 +117,8 @@ impl Picture<'_> {
             });
             ends.collect::<Vec<_>>()
         };
-        // Whether it failed at all says more than for how long.
+        // For boolean data, plot the minimum: whether a failure occurred matters more than how long it
+        // lasted.
         let value: fn(&Point) -> f64 = if self.boolean { |p| p.min } else { |p| p.mean };
         let curve = |line: &Line| {
             let mut curve = steps(line, value);
@@ -149,7 +151,7 @@ impl Picture<'_> {
                 }
                 @for at in times.into_iter().filter(|at| *at > from && *at < to) {
                     line.grid x1=(percent(x(at))) x2=(percent(x(at))) y1=(percent(TOP)) y2=(percent(BOTTOM)) {}
-                    // At the very ends it would stick out.
+                    // A label at the very edge would overflow the chart.
                     @if (4.0..=96.0).contains(&x(at)) { text.time x=(percent(x(at))) y="98%" text-anchor="middle" { (crate::pages::time_as(at, format)) } }
                 }
                 svg viewBox="0 0 1000 100" preserveAspectRatio="none" width="100%" height="100%" {
@@ -177,7 +179,7 @@ impl Picture<'_> {
     }
 }
 
-/// Where a range begins to count, coming from the good side.
+/// Returns the threshold at which a range begins: its first finite bound.
 fn begins((low, high): (f64, f64)) -> Option<f64> {
     [low, high].into_iter().find(|end| end.is_finite())
 }
@@ -190,18 +192,18 @@ fn points(list: &[(f64, f64)]) -> String {
     list.iter().map(|(x, y)| format!("{},{}", px(*x), px(*y))).collect::<Vec<_>>().join(" ")
 }
 
-/// A tenth of a unit is enough across, a hundredth up.
+/// Rounds a coordinate to two decimals, which is precise enough for both axes.
 fn px(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
 
-/// The next of 1, 2, 2.5, 5 × 10^n.
+/// Rounds up to the next of 1, 2, 2.5 or 5 × 10^n.
 fn round_step(rough: f64) -> f64 {
     let power = 10f64.powf(rough.log10().floor());
     [1.0, 2.0, 2.5, 5.0].into_iter().map(|m| m * power).find(|s| *s >= rough * 0.999).unwrap_or(10.0 * power)
 }
 
-/// At most a dozen times that are easy to read, and how they are written.
+/// Returns round times for the ticks of the time axis, and their format. At most 12 fall within the range.
 fn times((from, to): (i64, i64)) -> (Vec<i64>, &'static str) {
     const DAY_S: i64 = 86_400;
     let steps = [300, 600, 1800, 3600, 7200, 10_800, 21_600, 43_200, DAY_S, 2 * DAY_S, 7 * DAY_S, 14 * DAY_S];
@@ -210,7 +212,7 @@ fn times((from, to): (i64, i64)) -> (Vec<i64>, &'static str) {
         let format = if step < 43_200 { "%H:%M" } else { "%d %b" };
         return ((first..first + 12).map(|n| n * step).collect(), format);
     }
-    // Months are of different lengths.
+    // Months differ in length, so use the calendar.
     let every = [2, 6].into_iter().find(|months| (to - from) / (months * 30 * DAY_S) <= 10).unwrap_or(12);
     let year =
         jiff::Timestamp::from_second(from).map_or(1970, |at| at.to_zoned(jiff::tz::TimeZone::UTC).year());

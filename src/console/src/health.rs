@@ -1,5 +1,5 @@
-//! Whether this node can vouch for the states that it shows. `/healthz`, every page and the problem list ask here, so
-//! that a cluster which has stopped monitoring never looks healthy.
+//! Tracks whether the states that this node shows are current. `/healthz`, every page and the problem list
+//! consult it, so that a cluster that has stopped monitoring never looks healthy.
 
 use crate::app::App;
 use crate::refusal::Refused;
@@ -13,27 +13,29 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// Self-monitoring reports every 5 s. A longer silence means that results are not being stored.
+/// Maximum age of the last self-monitoring report, in seconds. Reports are sent every 5 s, so a longer gap
+/// means that results are not being stored.
 const MAX_REPORT_AGE_S: i64 = 15;
-/// A fault must last this long to count, which an ordinary failover does not.
+/// How long a fault must last before it is reported, in milliseconds. An ordinary failover is shorter.
 const DELAY_MS: i64 = 4_000;
-/// After a start, self-monitoring gets this long for its first report.
+/// Grace period for the first self-monitoring report after startup, in milliseconds.
 const FIRST_REPORT_MS: i64 = 30_000;
 
 const NO_REPORT: &str = "self-monitoring cannot confirm that results are being stored, so the database may be \
     refusing writes; see `elpis cluster status` and `elpis job list`";
 
-/// The current verdict.
+/// The current health status.
 #[derive(Debug, Default)]
 pub(crate) struct Health(Mutex<Tracker>);
 
 impl Health {
-    /// Why the stored states may be out of date; `None` while monitoring works.
+    /// Returns the reason why the stored states may be out of date, or `None` while monitoring works.
     pub(crate) fn fault(&self) -> Option<String> {
         self.lock().confirmed.clone()
     }
 
-    /// Fails at once, with the cause, while the node has neither quorum nor a database. A read would only time out.
+    /// Fails immediately, with the cause, while the node has neither quorum nor a database. A read would only
+    /// time out.
     pub(crate) fn check_readable(&self) -> Result<(), Refused> {
         let tracker = self.lock();
         match tracker.confirmed.as_ref().filter(|_| tracker.is_cut_off) {
@@ -42,11 +44,12 @@ impl Health {
         }
     }
 
-    /// Refuses to report "no problems" while that cannot be known.
+    /// Fails unless monitoring works, so that "no problems" is reported only when it is known to be true.
     pub(crate) fn confirm_no_problems(&self) -> Result<(), Refused> {
         match self.fault() {
             Some(fault) => {
-                // Retried for a moment, since the verdict lags behind a recovery by up to a second.
+                // Mark the error as transient so that it is retried: the health status lags a recovery by up
+                // to a second.
                 Err(Refused {
                     passing: true,
                     ..Refused::unavailable(format!("it is not known whether there are problems: {fault}"))
@@ -70,7 +73,7 @@ pub(crate) async fn healthz(State(app): State<Arc<App>>) -> Response {
     }
 }
 
-/// Updates the verdict until the console stops.
+/// Updates the health status until shutdown.
 pub(crate) async fn follow(app: &App) {
     let work = async {
         loop {
@@ -97,17 +100,18 @@ pub(crate) async fn follow(app: &App) {
 
 struct Observation<'a> {
     has_lease: bool,
-    /// `None` = the node daemon does not respond.
+    /// `None` if the node daemon does not respond.
     status: Option<&'a Status>,
-    /// `Err` = the database cannot be read.
+    /// `Err` if the database cannot be read.
     state: Result<Option<SelfMonitoringState>, String>,
-    /// All nodes support self-monitoring, and its job is assigned to one of them.
+    /// Whether all nodes support self-monitoring and its job is assigned to one of them.
     expects_reports: bool,
     now: i64,
 }
 
 impl Observation<'_> {
-    /// What is wrong at this moment. Nobody has to sign in to read it, so it quotes no error of the database.
+    /// Returns the current fault, if any. The text is visible without signing in, so it never quotes a
+    /// database error.
     fn fault(&self) -> Option<String> {
         if !self.has_lease {
             let what = if self.status.is_some() {
@@ -139,15 +143,15 @@ impl Observation<'_> {
     }
 }
 
-/// Confirms a fault once it has lasted.
+/// Debounces faults: a fault is confirmed only after it has persisted.
 #[derive(Debug, Default)]
 struct Tracker {
     has_worked: bool,
-    /// The node has no lease, and the database cannot be read.
+    /// Whether the node has no lease and the database cannot be read.
     is_cut_off: bool,
-    /// Boot clock.
+    /// Start of the current fault, in milliseconds on the boot clock.
     faulty_since_ms: Option<i64>,
-    /// Since when nothing but the first report has been missing.
+    /// The boot clock time, in milliseconds, since which only the first report has been missing.
     awaiting_report_since_ms: Option<i64>,
     confirmed: Option<String>,
 }

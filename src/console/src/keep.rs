@@ -1,4 +1,4 @@
-//! How long data is kept: a page and the API of the operator's choice.
+//! The page and the API for retention and downsampling settings.
 
 use crate::access::{Caller, Filled};
 use crate::api::time_input::TimeInput;
@@ -16,10 +16,11 @@ use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
-/// The longest retention, in days.
+/// Maximum retention, in days.
 pub(crate) const MAX_DAYS: u32 = 36_500;
 
-/// Durations, in days unless they have a unit (the step: in hours). What is left out stays.
+/// A request to change retention. Values without a unit are days, or hours for the downsampling step. Omitted
+/// values are left unchanged.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Choice {
@@ -30,16 +31,16 @@ struct Choice {
     compact_step: TimeInput,
 }
 
-/// What is chosen, and what the page says beside it.
+/// The current retention settings, and the context that the page shows with them.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(crate) days: KeepDays,
     pub(crate) compaction: Compaction,
-    /// Numbers go to the history database.
+    /// Whether numeric samples are archived to the history database.
     pub(crate) moves: bool,
-    /// And events.
+    /// Whether events are archived to the history database.
     pub(crate) moves_events: bool,
-    /// What the retention hold exempts from these settings.
+    /// A notice about the data that the retention hold exempts from these settings.
     pub(crate) hold_notice: Option<String>,
     pub(crate) groups: Vec<String>,
     pub(crate) modules: i64,
@@ -69,7 +70,7 @@ async fn choose(caller: &Caller, app: &App, choice: &Choice) -> Result<(), Refus
     let (now, compaction) = (store.keep_days().await?, store.compaction().await?);
     let in_days = |field, input: &TimeInput| {
         let days = input.duration(field, Unit::Days, 0..=MAX_DAYS);
-        days.map_err(|refused| Refused::bad(format!("{}; 0 keeps for ever", refused.text)))
+        days.map_err(|refused| Refused::bad(format!("{}; use 0 to keep data forever", refused.text)))
     };
     let days = SetKeepDays(KeepDays {
         samples: in_days("samples", &choice.samples)?.unwrap_or(now.samples),
@@ -82,7 +83,7 @@ async fn choose(caller: &Caller, app: &App, choice: &Choice) -> Result<(), Refus
         days: after.unwrap_or(compaction.days),
         step_h: step_h.unwrap_or(compaction.step_h.max(1)),
     };
-    // Both, or nothing.
+    // Validate both commands first, so that invalid input changes nothing.
     days.check()?;
     thin.check()?;
     caller.order(app, &days).await?;
@@ -104,7 +105,7 @@ async fn said(store: &Store) -> Answer {
     Ok(Json(response).into_response())
 }
 
-/// `GET /api/v1/keep`: days; 0 = for ever.
+/// `GET /api/v1/keep`: returns the retention in days; 0 means forever.
 pub(crate) async fn shown(caller: Caller, State(app): State<Arc<App>>) -> Answer {
     said(&caller.store(&app)?).await
 }
@@ -143,7 +144,7 @@ pub(crate) async fn submit(
     let done =
         match [&choice.samples, &choice.texts, &choice.events].iter().all(|input| input.given().is_some()) {
             true => choose(&view.caller, &app, &choice).await,
-            false => Err(Refused::bad("an empty field is no number of days; 0 keeps for ever")),
+            false => Err(Refused::bad("retention must not be empty; enter a number of days, or 0 to keep data forever")),
         };
     let stands = Kept::read(&view.caller.store(&app)?, view.now).await?;
     Ok(match done {

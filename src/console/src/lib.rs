@@ -1,12 +1,13 @@
-//! Web pages and the API.
+//! The web console and the API.
 //!
-//! One process a node. It reads the database directly and changes it under its own fence row (`<node>/console`);
-//! without a lease it is read-only and says so. What concerns the cluster it asks the node agent, so that the cluster
-//! page works without the database. The API is served twice: on the local socket `run/api.sock` for the command line
-//! (whoever may open the socket may do everything), and over TLS for people and programs that have signed in.
+//! Each node runs one console process. It reads the database directly and writes under its own fence row
+//! (`<node>/console`). Without a lease it is read-only and shows that. It gets cluster information from the
+//! node daemon, so the cluster page works without the database. The API is served on the local socket
+//! `run/api.sock` for the CLI, where anyone who can open the socket has full access, and over TLS for
+//! signed-in users and API clients.
 //!
-//! Pages are HTML made here; a small script makes them follow what changes and nothing needs it. Style and script are
-//! built in, the browser is told to load nothing from elsewhere.
+//! Pages are rendered on the server. A small script keeps them up to date, but they all work without it. The
+//! stylesheet and the script are embedded, and the Content-Security-Policy forbids external resources.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -42,7 +43,7 @@ mod update;
 
 pub use fetch::{Ending, Fetched, fetch};
 
-/// Forms of the console's pages that change something: path, and the operation as the audit names it.
+/// Returns the path and the audit operation name of each console form that makes a change.
 pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
     routes::FORMS.iter().map(|form| (form.path, form.operation))
 }
@@ -59,35 +60,40 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-/// What the console process is told.
+/// Configuration of the console process.
 #[derive(Clone, Debug)]
 pub struct ConsoleConfig {
-    /// `node.sock` of this node.
+    /// Path of this node's `node.sock`.
     pub socket: PathBuf,
-    /// Folder of this node; `run/api.sock`, certificate, key and the token of `/metrics` are in it.
+    /// The node's data directory, which contains `run/api.sock`, the certificate, its key and the `/metrics`
+    /// token.
     pub data: PathBuf,
-    /// Address for browsers and programs (TLS).
+    /// The TLS listen address for browsers and API clients.
     pub listen: SocketAddr,
-    /// Password of the first administrator, read (and made, where it is missing) while nobody can sign in yet.
+    /// File with the initial administrator password. It is read, or generated if missing, while no user
+    /// exists.
     pub admin_password: PathBuf,
-    /// That password counts as chosen by a person. Else it must be changed before anything else is done.
+    /// Whether the initial password counts as chosen by a user. Otherwise it must be changed at the first
+    /// sign-in.
     pub admin_password_stands: bool,
-    /// Certificate chain and key (PEM) in the place of the machine's own, which is made once.
+    /// Certificate chain and key files (PEM) to use instead of the self-signed certificate, which is
+    /// generated once.
     pub certificate: Option<(PathBuf, PathBuf)>,
-    /// Folder of the certificate that the operator gives by page or API ([`elpis_tls::given`]).
+    /// Directory of the custom certificate that an operator installs through the console or the API.
     pub given: PathBuf,
-    /// Where an order fetches a newer image from when it names no address.
+    /// The default URL from which update images are downloaded.
     pub updates: Option<String>,
-    /// Socket for those on this machine who may only look; in a folder of theirs. `None` = there is none.
+    /// Path of the read-only socket for local viewers, in a directory that they can access; `None` disables
+    /// it.
     pub readers: Option<PathBuf>,
-    /// This node has a status screen, at which an emergency login may be opened.
+    /// Whether this node has a status screen, at which an emergency login is possible.
     pub has_screen: bool,
-    /// The folder of alert commands, which the console lists.
+    /// The directory of alert commands, which the console lists.
     pub commands: PathBuf,
 }
 
 impl ConsoleConfig {
-    /// The usual settings for a node with this socket and folder.
+    /// Returns the default configuration for a node with the given socket and data directory.
     pub fn new(socket: PathBuf, data: PathBuf) -> ConsoleConfig {
         ConsoleConfig {
             socket,
@@ -105,31 +111,32 @@ impl ConsoleConfig {
     }
 }
 
-/// Why the console ended.
+/// An error that stops the console.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsoleError {
-    /// The node agent.
+    /// The link to the node daemon failed.
     #[error(transparent)]
     Link(#[from] LinkError),
-    /// The system refused a thread.
-    #[error("cannot start a thread: {0}; raise the limit of threads or free memory")]
+    /// A thread could not be started.
+    #[error("cannot start a thread: {0}; raise the thread limit or free memory")]
     Thread(#[source] std::io::Error),
-    /// A socket or an address.
+    /// A socket or an address could not be bound.
     #[error(
-        "cannot listen on {what}: {source}; is it in use by another process, or out of reach for this user?"
+        "cannot listen on {what}: {source}; check that no other process uses it and that this user has \
+         permission"
     )]
     Listen {
-        /// Which one.
+        /// The socket path or address.
         what: String,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A file of the node's folder.
+    /// A file in the node's data directory could not be used.
     #[error("cannot use {what}: {source}")]
     File {
-        /// Which one.
+        /// The file's path.
         what: String,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
@@ -139,8 +146,10 @@ fn file(path: &Path) -> impl FnOnce(std::io::Error) -> ConsoleError {
     move |source| ConsoleError::File { what, source }
 }
 
-/// Registers at the node agent and serves until told to stop. Ends with [`LinkError::Superseded`] when another process
-/// has taken its place.
+/// Registers with the node daemon and serves requests until `stop` is cancelled.
+///
+/// # Errors
+/// If startup fails, or with [`LinkError::Superseded`] if another process registers as this node's console.
 pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), ConsoleError> {
     let Some(connected) = stop.run_until_cancelled(link_thread::connect(config.socket.clone())).await else {
         return Ok(());

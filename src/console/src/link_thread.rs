@@ -1,5 +1,5 @@
-//! Runs the link to the node daemon on a thread of its own, so that busy request handlers cannot delay the heartbeat. The
-//! heartbeat still stops when the console's main loop stops reporting progress.
+//! Runs the link to the node daemon on a dedicated thread, so that busy request handlers cannot delay the
+//! heartbeat. The heartbeat still stops when the console's main loop stops reporting progress.
 
 use crate::ConsoleError;
 use elpis_node_api::{Link, Role};

@@ -1,4 +1,4 @@
-//! Server-sent events: the cluster page, every half second, while it changes.
+//! Server-sent events that update the cluster page, at most every half second and only when it has changed.
 
 use crate::access::{Person, sessions};
 use crate::app::App;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 const TICK: Duration = Duration::from_millis(500);
-/// Ticks between two looks at the session: who has signed out gets no more.
+/// Number of ticks between session checks, which end the stream of a user who has signed out.
 const LOOK: u32 = 20;
 
 struct Watcher {
@@ -43,7 +43,7 @@ pub(crate) async fn cluster_stream(
     Sse::new(parts).keep_alive(KeepAlive::new().interval(Duration::from_secs(10))).into_response()
 }
 
-/// The next part that differs from the last one; `None` when the session is over.
+/// Returns the next page fragment that differs from the previous one, or `None` when the session has ended.
 async fn next(mut watcher: Watcher) -> Option<(Result<Event, Infallible>, Watcher)> {
     loop {
         if watcher.ticks > 0 {
@@ -64,7 +64,7 @@ async fn next(mut watcher: Watcher) -> Option<(Result<Event, Infallible>, Watche
         );
         let part = layout::pill_now(status.as_deref().ok()).into_string() + &body.into_string();
         if part != watcher.last {
-            // A carriage return would end a field.
+            // A carriage return would end the SSE field.
             let event = Event::default().event("part").data(part.replace('\r', " "));
             watcher.last = part;
             return Some((Ok(event), watcher));

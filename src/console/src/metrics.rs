@@ -1,13 +1,13 @@
-//! Counters of the console in the text format of Prometheus.
+//! The console's metrics, in the Prometheus text format.
 
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper ends of the time buckets in milliseconds.
+/// Upper bounds of the latency histogram's buckets, in milliseconds.
 const BUCKETS_MS: [u64; 8] = [5, 10, 25, 50, 100, 250, 1000, 5000];
 
-/// Requests by class of status, and their server time.
+/// Request counts by status class, and request latency.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     classes: [AtomicU64; 6],
@@ -35,7 +35,7 @@ impl Metrics {
         self.sign_in_failed.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The text, with what the process knows of itself.
+    /// Renders the metrics, including the given process gauges.
     pub(crate) fn text(&self, writable: bool, live_streams: usize, certificate_ends: i64) -> String {
         let get = |n: &AtomicU64| n.load(Ordering::Relaxed);
         let mut text = String::from("# TYPE elpis_console_requests_total counter\n");

@@ -1,5 +1,5 @@
-//! What an operator orders of the cluster on a page or by the API: the node agent does it. Who orders over TLS is looked up
-//! in the database; without it the command line is left.
+//! Administrative cluster actions from the console and the API, which the node daemon performs. Callers over
+//! TLS are authenticated against the database, so only the CLI works while the database is down.
 
 use crate::access::{Caller, Filled, refusal};
 use crate::api::{Answer, read};
@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// What can be ordered.
+/// An administrative action on the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     AddNode,
@@ -42,7 +42,7 @@ impl Order {
         Order::Roles,
     ];
 
-    /// As forms and paths name it.
+    /// Returns the action's name in forms and URL paths.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Order::AddNode => "add-node",
@@ -57,20 +57,20 @@ impl Order {
         }
     }
 
-    /// What a person reads before it is done.
+    /// Returns the description from which a user selects the action.
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Order::AddNode => "Let a new node in: shows the words to type there",
-            Order::Drain => "Give all work of a node away, without a gap",
-            Order::Undrain => "Give work to a drained node again",
-            Order::Switchover => "Make a node the database's primary",
+            Order::AddNode => "Add a node: shows the join code to enter on it",
+            Order::Drain => "Drain a node: moves all its work to other nodes without interruption",
+            Order::Undrain => "Undrain a node: assigns work to it again",
+            Order::Switchover => "Make a node the primary database",
             Order::Replace => {
-                "Let a new machine take the place of a dead node: shows the words to type there"
+                "Replace a failed node: shows the join code to enter on the new machine"
             }
-            Order::Remove => "Take a node out of the cluster for good",
-            Order::AddAddress => "Add a virtual address",
-            Order::RemoveAddress => "Take a virtual address away",
-            Order::Roles => "Choose what a node does: the roles below, and no others",
+            Order::Remove => "Remove a node from the cluster permanently",
+            Order::AddAddress => "Add a virtual IP",
+            Order::RemoveAddress => "Remove a virtual IP",
+            Order::Roles => "Set a node's roles to exactly those selected below",
         }
     }
 
@@ -78,7 +78,7 @@ impl Order {
         let found = Order::ALL.into_iter().find(|order| order.name() == name);
         found.ok_or_else(|| {
             let known: Vec<&str> = Order::ALL.iter().map(|order| order.name()).collect();
-            Refused::missing(format!("there is no order {name:?}; there are {}", known.join(", ")))
+            Refused::missing(format!("unknown action {name:?}; use one of {}", known.join(", ")))
         })
     }
 
@@ -93,8 +93,8 @@ impl Order {
     }
 }
 
-/// Has the node agent do it; the answer is the node agent's. `node`: a node's name, or an address; `roles`: for the order of
-/// that name.
+/// Sends an action to the node daemon and returns its response. `node` is a node name or a virtual IP;
+/// `roles` is used only by the `roles` action.
 async fn give(
     caller: &Caller,
     app: &App,
@@ -109,19 +109,20 @@ async fn give(
         }
         (Order::Roles, Some(node)) if !node.is_empty() => {
             let roles = roles.ok_or_else(|| {
-                Refused::bad("Which roles? As data-server,console, or all, or none; with no-database, too.")
+                Refused::bad("Specify the roles, such as data-server,console, or all, or none. You can also add \
+                 no-database.")
             })?;
             json!({ "node": node, "roles": roles })
         }
         (_, Some(node)) if !node.is_empty() => json!({ "node": node }),
-        _ => return Err(Refused::bad("Which node? Give its name.")),
+        _ => return Err(Refused::bad("Specify the name of the node.")),
     };
     let roles = roles.filter(|_| order == Order::Roles).unwrap_or_default();
     let what = format!("{} {} {roles}", order.name(), node.unwrap_or_default());
     caller.cluster(app, &order.path(), &body, what.trim_end()).await
 }
 
-/// `GET /api/v1/cluster`: as the node agent says it.
+/// `GET /api/v1/cluster`: returns the node daemon's status response unchanged.
 pub(crate) async fn status(_: Caller, State(app): State<Arc<App>>) -> Answer {
     let status = elpis_node_api::request::<Value>(&app.node.socket, Method::GET, "/v1/status", None::<&()>);
     Ok(Json(status.await.map_err(refusal)?).into_response())
@@ -134,7 +135,7 @@ struct Named {
     roles: Option<String>,
 }
 
-/// `POST /api/v1/cluster/ORDER`.
+/// `POST /api/v1/cluster/ACTION`.
 pub(crate) async fn by_api(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -171,26 +172,27 @@ pub(crate) async fn submit(
     })
 }
 
-/// PURE: what an order came to.
+/// Returns the message that describes the result of an action.
 fn said(order: Order, node: &str, done: &Value) -> String {
     let text = |name: &str| done[name].as_str().unwrap_or_default();
     let (address, words) = (text("address"), text("words"));
     match order {
-        Order::AddNode => format!("On the new machine press j, or run elpis join, with: {address} {words}"),
+        Order::AddNode => format!("On the new machine, press j or run elpis join, and enter: {address} {words}"),
         Order::Replace => {
             format!(
-                "On the machine that takes the place of {node} press j, or run elpis join, with: {address} {words}"
+                "On the machine that replaces {node}, press j or run elpis join, and enter: {address} \
+                 {words}"
             )
         }
-        Order::Drain => format!("{node} gives its work away."),
-        Order::Undrain => format!("{node} takes work again."),
-        Order::Switchover => format!("{node} becomes the database's primary."),
-        Order::Remove => format!("{node} is out of the cluster."),
+        Order::Drain => format!("{node} is being drained."),
+        Order::Undrain => format!("{node} accepts work again."),
+        Order::Switchover => format!("{node} is becoming the primary database."),
+        Order::Remove => format!("{node} was removed from the cluster."),
         Order::AddAddress => {
-            format!("{node} is held by a node in a moment; the cluster's page says by which.")
+            format!("The virtual IP {node} will be assigned to a node shortly; the Cluster page shows which.")
         }
-        Order::RemoveAddress => format!("{node} is held by no node any more."),
-        Order::Roles => format!("{node} has these roles; it gives other work away now."),
+        Order::RemoveAddress => format!("The virtual IP {node} was removed."),
+        Order::Roles => format!("The roles of {node} were set; its other work is moving to other nodes."),
     }
 }
 
@@ -201,7 +203,7 @@ mod tests {
     #[test]
     fn words_are_shown_and_orders_are_known_by_name() {
         let text = said(Order::AddNode, "", &json!({ "address": "10.0.0.1:7946", "words": "a b" }));
-        assert_eq!(text, "On the new machine press j, or run elpis join, with: 10.0.0.1:7946 a b");
+        assert_eq!(text, "On the new machine, press j or run elpis join, and enter: 10.0.0.1:7946 a b");
         assert!(Order::ALL.iter().all(|order| Order::of(order.name()).is_ok_and(|of| of == *order)));
         assert!(Order::of("reboot").is_err());
     }

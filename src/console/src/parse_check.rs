@@ -1,30 +1,32 @@
-//! PURE: a check as a person writes it, turned into a network module.
+//! Parses a check definition into a network module. Performs no I/O.
 //!
 //! ```text
-//! ping HOST                                        reachable or not
-//! latency HOST                                     round trip in ms
-//! tcp HOST:PORT [send TEXT] [expect REGEX]         connects (and answers)
-//! tcp-number, tcp-text HOST:PORT …                 the answer as value
-//! udp HOST:PORT send TEXT [expect REGEX]           answers
+//! ping HOST                                        reachability
+//! latency HOST                                     round-trip time in ms
+//! tcp HOST:PORT [send TEXT] [expect REGEX]         connects (and responds)
+//! tcp-number, tcp-text HOST:PORT …                 the response is the value
+//! udp HOST:PORT send TEXT [expect REGEX]           responds
 //! udp-number, udp-text HOST:PORT …
-//! snmp HOST[:PORT] OID [COMMUNITY] [v1|v2c]        number
+//! snmp HOST[:PORT] OID [COMMUNITY] [v1|v2c]        numeric value
 //! snmp-rate, snmp-text, snmp-bool HOST OID …
 //! ```
-//! `packets N` after `ping` and `latency`, `retries N` after the others. Keywords ignore case. Text with spaces goes in quotes; `\"` is a quote, `^M` ends a line, `|` separates exchanges where several texts are sent.
+//! `ping` and `latency` accept a trailing `packets N`, the others `retries N`. Keywords are case-insensitive.
+//! Text with spaces must be quoted; `\"` is a literal quote, `^M` ends a line, and `|` separates exchanges
+//! when several texts are sent.
 
 use elpis_monitor::{AgentId, Check, Module, ModuleType};
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Longest text of a check in bytes.
+/// Maximum length of a check definition, in bytes.
 pub const LONGEST: usize = 2_000;
-/// Longest interval in seconds: a week.
+/// Maximum interval, in seconds: one week.
 pub(crate) const LONGEST_INTERVAL: u32 = 7 * 86_400;
 
-/// Ports of the URL schemes that people paste.
+/// Default ports of the URL schemes that users commonly paste.
 const DEFAULT_PORTS: [(&str, u16); 5] =
     [("http", 80), ("https", 443), ("ssh", 22), ("smtp", 25), ("ftp", 21)];
 
-/// Why a text is no check; a sentence with what to write instead.
+/// An invalid check definition. The message says what to write instead.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CheckError(String);
@@ -33,14 +35,17 @@ fn no<T>(text: impl Into<String>) -> Result<T, CheckError> {
     Err(CheckError(text.into()))
 }
 
-/// The module that a text describes; `interval_s` 0 = the agent's. Its name is the text, blanks tidied, without the
-/// community.
+/// Parses a check definition into a module. An `interval_s` of 0 means the agent's interval. The name
+/// defaults to the definition, with whitespace normalized and without the SNMP community.
+///
+/// # Errors
+/// If the definition, the name or the interval is invalid.
 pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, CheckError> {
     if text.len() > LONGEST {
         return no(format!("the check is longer than {LONGEST} bytes"));
     }
     if interval_s > LONGEST_INTERVAL {
-        return no(format!("the interval {interval_s} is longer than a week; give seconds"));
+        return no(format!("the interval {interval_s} is longer than a week; specify it in seconds"));
     }
     let mut words = words(text)?;
     normalize(&mut words)?;
@@ -63,12 +68,12 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
         ("snmp", "bool") => "remote_snmp_proc",
         _ => {
             return no(format!(
-                "{kind:?} is no kind of check; write ping HOST, latency HOST, tcp HOST:PORT, udp HOST:PORT send TEXT \
-                 or snmp HOST OID"
+                "unknown check type {kind:?}; write ping HOST, latency HOST, tcp HOST:PORT, udp \
+                 HOST:PORT send TEXT or snmp HOST OID"
             ));
         }
     };
-    let Some(target) = rest.next() else { return no(format!("{kind} of what? write {kind} HOST…")) };
+    let Some(target) = rest.next() else { return no(format!("{kind} needs a target; write {kind} HOST…")) };
     let mut rest: Vec<&str> = rest.collect();
     let is_icmp = matches!(family, "ping" | "latency");
     let tries = tries(&mut rest, is_icmp)?;
@@ -79,13 +84,13 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
     };
     check.retries = tries;
     let given = match family {
-        // The community is a secret of a kind: it does not belong into a name.
+        // The community is a credential, so keep it out of the name.
         "snmp" => format!("{kind} {target} {}", check.oid),
         _ => words.join(" "),
     };
     let name = name.map_or(given.as_str(), str::trim);
     if name.is_empty() || name.chars().count() > 600 || name.chars().any(char::is_control) {
-        return no("the name of a check has 1 to 600 characters and no line breaks");
+        return no("a check name must have 1 to 600 characters and no line breaks");
     }
     let module_type = ModuleType::from_name(type_name).unwrap_or(ModuleType::GENERIC_DATA);
     let mut module = Module::with_defaults(AgentId(0), name, module_type);
@@ -97,7 +102,7 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
     Ok(module)
 }
 
-/// Rewrites the type to lower case, and a target that was pasted as a URL to `HOST` or `HOST:PORT`.
+/// Converts the type to lower case, and a target that was pasted as a URL to `HOST` or `HOST:PORT`.
 fn normalize(words: &mut [String]) -> Result<(), CheckError> {
     let [kind, rest @ ..] = words else { return Ok(()) };
     if kind.contains("://") {
@@ -133,7 +138,8 @@ fn normalize(words: &mut [String]) -> Result<(), CheckError> {
     Ok(())
 }
 
-/// `packets N` or `retries N` at the end of a check: tries in all; 0 = as usual.
+/// Removes a trailing `packets N` or `retries N` and returns the total number of attempts; 0 means the
+/// default.
 fn tries(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError> {
     let word = if is_icmp { "packets" } else { "retries" };
     let [.., name, number] = rest[..] else { return Ok(0) };
@@ -142,7 +148,7 @@ fn tries(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError> {
     }
     let most = if is_icmp { 1..=20 } else { 0..=10 };
     let Some(number) = number.parse::<u32>().ok().filter(|number| most.contains(number)) else {
-        return no(format!("{word} {number}? write a number from {} to {}", most.start(), most.end()));
+        return no(format!("invalid value in {word} {number}; write a number from {} to {}", most.start(), most.end()));
     };
     rest.truncate(rest.len() - 2);
     Ok(if is_icmp { number } else { number + 1 })
@@ -150,7 +156,7 @@ fn tries(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError> {
 
 fn icmp(kind: &str, target: &str, rest: &[&str]) -> Result<Check, CheckError> {
     if let Some(more) = rest.first() {
-        return no(format!("{kind} takes a host and nothing else; {more:?} is too much"));
+        return no(format!("unexpected argument {more:?}; {kind} takes only a host"));
     }
     Ok(Check { target: host(target.trim_start_matches('[').trim_end_matches(']'))?, ..Check::default() })
 }
@@ -164,17 +170,17 @@ fn exchange(family: &str, kind: &str, target: &str, rest: &[&str]) -> Result<Che
         let field = match word.to_lowercase().as_str() {
             "send" => &mut check.send,
             "expect" => &mut check.expect,
-            other => return no(format!("{other:?} is not known here; write send TEXT or expect REGEX")),
+            other => return no(format!("unknown keyword {other:?}; write send TEXT or expect REGEX")),
         };
-        let Some(text) = rest.next() else { return no(format!("{word} what? write {word} \"TEXT\"")) };
+        let Some(text) = rest.next() else { return no(format!("{word} needs a value; write {word} \"TEXT\"")) };
         if !field.is_empty() {
-            return no(format!("{word} stands twice; separate exchanges with | inside one text"));
+            return no(format!("{word} appears twice; separate exchanges with | inside one text"));
         }
         (*text).clone_into(field);
     }
     if family == "udp" && check.send.is_empty() {
         return no(format!(
-            "{kind} needs something to send, or nobody answers: {kind} {}:{port} send TEXT",
+            "{kind} needs something to send in order to get a response: {kind} {}:{port} send TEXT",
             check.target
         ));
     }
@@ -184,12 +190,12 @@ fn exchange(family: &str, kind: &str, target: &str, rest: &[&str]) -> Result<Che
 fn snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
     let (target, port) = host_port(target)?;
     let Some((oid, rest)) = rest.split_first() else {
-        return no(format!("which object? write snmp {target} 1.3.6.1…"));
+        return no(format!("snmp needs an OID; write snmp {target} 1.3.6.1…"));
     };
     let digits = oid.trim_start_matches('.');
     let number = |part: &str| !part.is_empty() && part.parse::<u32>().is_ok();
     if digits.split('.').count() < 2 || digits.len() > 250 || !digits.split('.').all(number) {
-        return no(format!("{oid:?} is no numeric SNMP object; write it as 1.3.6.1…"));
+        return no(format!("{oid:?} is not a numeric OID; write it as 1.3.6.1…"));
     }
     let mut check = Check {
         target,
@@ -209,13 +215,13 @@ fn snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
                 named = true;
                 (*word).clone_into(&mut check.community);
             }
-            _ => return no(format!("{word:?} is too much; write snmp HOST OID [COMMUNITY] [v1|v2c]")),
+            _ => return no(format!("unexpected argument {word:?}; write snmp HOST OID [COMMUNITY] [v1|v2c]")),
         }
     }
     Ok(check)
 }
 
-/// A name or an address, nothing else.
+/// Validates a host name or an IP address.
 fn host(text: &str) -> Result<String, CheckError> {
     let name = text.len() <= 253
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
@@ -223,10 +229,10 @@ fn host(text: &str) -> Result<String, CheckError> {
     if name || text.parse::<IpAddr>().is_ok() {
         return Ok(text.to_owned());
     }
-    no(format!("{text:?} is no host name and no address"))
+    no(format!("{text:?} is not a valid host name or IP address"))
 }
 
-/// `host`, `host:port`, `[v6]:port`, or a bare v6 address.
+/// Parses `host`, `host:port`, `[IPv6]:port` or a bare IPv6 address.
 fn host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
     if text.parse::<Ipv6Addr>().is_ok() {
         return Ok((text.to_owned(), None));
@@ -239,13 +245,13 @@ fn host_port(text: &str) -> Result<(String, Option<u16>), CheckError> {
         None => None,
         Some(port) => match port.parse::<u16>() {
             Ok(number) if number > 0 => Some(number),
-            _ => return no(format!("{port:?} is no port; take 1 to 65535")),
+            _ => return no(format!("{port:?} is not a valid port; use 1 to 65535")),
         },
     };
     Ok((host(name)?, port))
 }
 
-/// If `text` starts with a word in single or typographic quotes: that word, and the text after it.
+/// If `text` starts with a word in single or typographic quotes, returns that word and the remaining text.
 fn quoted_word(text: &str) -> Option<(&str, &str)> {
     let (inner, closing) = match text.strip_prefix(['\'', '‘', '‚']) {
         Some(inner) => (inner, ['\'', '’', '‘']),
@@ -258,7 +264,7 @@ fn quoted_word(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Splits a check into words. Quotes keep spaces within one word.
+/// Splits a check definition into words. Quoted text, including its spaces, is one word.
 fn words(text: &str) -> Result<Vec<String>, CheckError> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -280,7 +286,7 @@ fn words(text: &str) -> Result<Vec<String>, CheckError> {
                 None => word.get_or_insert_default().push('\\'),
             },
             c if c.is_whitespace() && !quoted => words.extend(word.take()),
-            c if c.is_control() => return no("a check is one line; write ^M for the end of a line"),
+            c if c.is_control() => return no("a check must be a single line; write ^M for a line ending"),
             c => word.get_or_insert_default().push(c),
         }
     }
@@ -310,7 +316,7 @@ mod tests {
                     c.community
                 )
             }
-            Err(e) => format!("no: {e}"),
+            Err(e) => format!("error: {e}"),
         }
     }
 
@@ -347,31 +353,31 @@ mod tests {
     #[test]
     fn what_is_no_check_is_refused_with_the_fix() {
         for (text, part) in [
-            ("", "no kind of check"),
-            ("pong a", "no kind of check"),
-            ("ping", "of what"),
-            ("ping a b", "nothing else"),
-            ("ping a;b", "no host name"),
+            ("", "unknown check type"),
+            ("pong a", "unknown check type"),
+            ("ping", "needs a target"),
+            ("ping a b", "takes only a host"),
+            ("ping a;b", "not a valid host name"),
             ("tcp mail", "needs a port"),
             ("tcp https://example.org/health", "write tcp example.org:443"),
             ("tcp https://kim:secret@example.org/", "without user and password"),
             ("https://example.org/", "write tcp HOST:PORT"),
-            ("tcp mail:0", "no port"),
-            ("tcp mail:99999", "no port"),
-            ("tcp mail:25 say hello", "not known here"),
-            ("tcp mail:25 send", "send what"),
-            ("tcp mail:25 send a send b", "stands twice"),
+            ("tcp mail:0", "not a valid port"),
+            ("tcp mail:99999", "not a valid port"),
+            ("tcp mail:25 say hello", "unknown keyword"),
+            ("tcp mail:25 send", "send needs a value"),
+            ("tcp mail:25 send a send b", "appears twice"),
             ("tcp mail:25 send \"a", "not closed"),
             ("udp dns:53", "something to send"),
-            ("snmp sw", "which object"),
-            ("snmp sw sysUpTime", "no numeric"),
+            ("snmp sw", "needs an OID"),
+            ("snmp sw sysUpTime", "not a numeric OID"),
             ("snmp sw 1.3.6 public v3", "version 3"),
             ("ping a packets 0", "from 1 to 20"),
             ("tcp a:1 retries many", "from 0 to 10"),
-            ("ping a\nping b", "nothing else"),
+            ("ping a\nping b", "takes only a host"),
         ] {
             let said = shown(text);
-            assert!(said.starts_with("no: ") && said.contains(part), "{text:?}: {said}");
+            assert!(said.starts_with("error: ") && said.contains(part), "{text:?}: {said}");
         }
     }
 

@@ -1,4 +1,5 @@
-//! Old data of some modules, deleted before its time: first counted, then ordered. By page and by program.
+//! The form and the API for manually purging old data of selected modules before its retention expires. The
+//! rows are counted first, then the purge is requested.
 
 use crate::access::{Caller, Filled};
 use crate::api::time_input::TimeInput;
@@ -29,16 +30,16 @@ struct Asked {
     dry_run: bool,
 }
 
-/// What is meant, and how much that is.
+/// Resolves the selection, counts the affected rows and returns the purge command.
 async fn counted(caller: &Caller, app: &App, asked: &Asked) -> Result<OrderPurge, Refused> {
     let store = caller.store(app)?;
     let (mut agent, mut group, mut kind, mut whose) = (None, None, None, Vec::new());
     let typed = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
     if let Some(key) = typed(&asked.agent) {
-        // Not by a bare id: this is no look.
+        // A bare ID is accepted only for reads, not for deletion.
         let row = store.agent_called(&key, app.now()).await?;
         let row = row.ok_or_else(|| {
-            Refused::missing(format!("there is no agent {key}; `elpis agent list` shows all"))
+            Refused::missing(format!("agent {key} not found; `elpis agent list` shows all agents"))
         })?;
         whose.push(format!("agent {}", row.agent.name));
         agent = Some(row.agent.id);
@@ -47,7 +48,7 @@ async fn counted(caller: &Caller, app: &App, asked: &Asked) -> Result<OrderPurge
         let groups = store.groups().await?;
         let found = groups.iter().find(|one| one.name == name);
         let found = found.ok_or_else(|| {
-            Refused::missing(format!("there is no group {name}; `elpis group list` shows all"))
+            Refused::missing(format!("group {name} not found; `elpis group list` shows all groups"))
         })?;
         whose.push(format!("group {name}"));
         group = Some(found.id);
@@ -56,7 +57,7 @@ async fn counted(caller: &Caller, app: &App, asked: &Asked) -> Result<OrderPurge
         let found = ModuleType::from_name(&name);
         kind = Some(found.ok_or_else(|| {
             Refused::bad(format!(
-                "there is no module type {name}; there are, for example, generic_data and remote_icmp"
+                "unknown module type {name}; valid types include generic_data and remote_icmp"
             ))
         })?);
         whose.push(format!("modules of type {name}"));
@@ -83,7 +84,7 @@ pub(crate) async fn by_api(caller: Caller, State(app): State<Arc<App>>, body: By
     .into_response())
 }
 
-/// As the form brings it.
+/// The purge form.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Typed {
     #[serde(default)]
@@ -93,7 +94,7 @@ pub(crate) struct Typed {
     #[serde(default, rename = "type")]
     pub(crate) kind: String,
     pub(crate) older_than: String,
-    /// Rows that were shown, and what was typed to confirm them.
+    /// The row count that was shown, and the user's input to confirm it.
     rows: Option<String>,
     confirm: Option<String>,
 }
@@ -112,7 +113,7 @@ pub(crate) async fn submit(
             view.caller.order(&app, &order).await?;
             return Ok(done::with("/cluster/jobs", "purging"));
         }
-        (_, Some(confirm)) => format!("{confirm:?} is not the number of rows; nothing was deleted"),
+        (_, Some(confirm)) => format!("{confirm:?} does not match the number of rows; nothing was deleted"),
         _ => String::new(),
     };
     Ok(view.purge(&typed, &order, &wrong))

@@ -1,4 +1,4 @@
-//! What is answered when something cannot be done.
+//! The error type of request handlers.
 
 use crate::again::Passing;
 use axum::http::StatusCode;
@@ -7,12 +7,12 @@ use axum::response::{IntoResponse, Response};
 use elpis_node_api::{LinkError, Refusal, VERSION};
 use elpis_store::StoreError;
 
-/// A status and a sentence: what happened, why, what to do now.
+/// An HTTP status and a message that says what happened, why, and what to do.
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) status: StatusCode,
     pub(crate) text: String,
-    /// The same question may be answered in a moment.
+    /// Whether the same request may succeed if it is retried shortly.
     pub(crate) passing: bool,
 }
 
@@ -44,7 +44,7 @@ impl From<StoreError> for Refused {
                 Refused { passing: true, ..Refused::unavailable(error.to_string()) }
             }
             _ => {
-                tracing::warn!(%error, "the database did not do it");
+                tracing::warn!(%error, "database request failed");
                 Refused::unavailable(error.to_string())
             }
         }
@@ -58,7 +58,8 @@ impl From<LinkError> for Refused {
 }
 
 impl Refused {
-    /// Tells [`again`](crate::again) whether to ask again.
+    /// Marks the response as a transient failure, if it is one, so that [`retry`](crate::retry) repeats the
+    /// request.
     pub(crate) fn mark(&self, mut response: Response) -> Response {
         if self.passing {
             response.extensions_mut().insert(Passing(self.text.clone()));
@@ -67,7 +68,7 @@ impl Refused {
     }
 }
 
-/// As JSON, for programs.
+/// Renders the error as JSON for API clients.
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
         let refusal = Refusal { version: VERSION, error: self.text.clone() };

@@ -1,7 +1,8 @@
-//! What applies to every request that is let through to its handler: known parameters only, a time limit for reads, and
-//! no blocking of the runtime.
+//! Limits that apply to every authorized request: only known parameters, a timeout for reads, and no blocking
+//! of the runtime.
 //!
-//! When a client disconnects, hyper drops the handler's future; the database query of a read is then cancelled too.
+//! When a client disconnects, hyper drops the handler's future, which also cancels the database query of a
+//! read.
 
 use crate::asked::answer;
 use crate::operations::{Operation, Place};
@@ -14,13 +15,13 @@ use elpis_store::Store;
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// For a whole read. Each database query also has a limit of its own; changes have only those.
+/// Timeout for a whole read request. Each database query also has its own timeout; writes have only those.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Browser libraries append this parameter to bypass caches.
 const CACHE_BUSTER: &str = "_";
-/// Its parameters are the settings of a module, which its handler validates.
+/// The operation whose query parameters are module settings, which its handler validates.
 const TAKES_SETTINGS: &str = "module try";
-/// What other APIs use for paging.
+/// Paging parameter names that other APIs use.
 const PAGING: [&str; 12] = [
     "offset",
     "page",
@@ -36,7 +37,7 @@ const PAGING: [&str; 12] = [
     "pagesize",
 ];
 
-/// Runs the handler of an operation.
+/// Runs an operation's handler within these limits.
 pub(crate) async fn run(operation: &'static str, request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
     if let Err(refused) = check_parameters(operation, &uri) {
@@ -65,7 +66,8 @@ async fn without_blocking<F: Future>(handler: F) -> F::Output {
     std::future::poll_fn(|context| tokio::task::block_in_place(|| handler.as_mut().poll(context))).await
 }
 
-/// The API refuses a query parameter that it would ignore: a script would take the result for filtered or paged.
+/// Rejects unknown API query parameters. If they were ignored, a script would mistake the result for filtered
+/// or paged.
 fn check_parameters(operation: &str, uri: &Uri) -> Result<(), Refused> {
     if uri.query().is_none() || !uri.path().starts_with("/api/") || operation == TAKES_SETTINGS {
         return Ok(());

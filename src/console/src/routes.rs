@@ -1,4 +1,4 @@
-//! What is served where.
+//! The routers of the TLS port and the local socket.
 
 use crate::access::{guarded, password, sign_in};
 use crate::app::App;
@@ -17,18 +17,19 @@ use axum::routing::{MethodRouter, any, get, post};
 use elpis_monitor::Right::{self, Change, Own, Read};
 use std::sync::Arc;
 
-/// Bytes of a form.
+/// Maximum size of a form, in bytes.
 const FORM: usize = 64 << 10;
-/// Of all settings of an agent or a module: each text may be long, and comes with what stood there before.
+/// Maximum size of an agent or module settings form, in bytes. Each text may be long and is sent with its
+/// previous value.
 const SETTINGS: usize = 1 << 20;
-/// What may be said of where an image is.
+/// Maximum size of the form with an update image's URL, in bytes.
 const PLACE: usize = 4096;
 
-/// A page, or a form that is sent.
+/// The route of a page or a form submission.
 pub(crate) struct Page {
-    /// Its path, with names of arguments in braces.
+    /// The path, with parameter names in braces.
     pub(crate) path: &'static str,
-    /// The operation that it asks for, as the audit has it.
+    /// The operation's name in the audit log.
     pub(crate) operation: &'static str,
     needs: Right,
     answers: fn() -> MethodRouter<Arc<App>>,
@@ -40,7 +41,7 @@ macro_rules! page {
     };
 }
 
-/// Pages to look at. Those that offer nothing but a change are for those who may change something.
+/// The GET routes of pages. Pages that only offer a change require write permission.
 static PAGES: &[Page] = &[
     page!("/", "problem list", Read, get(pages::problems::show)),
     page!("/agents", "agent list", Read, get(pages::agents::list)),
@@ -86,7 +87,7 @@ static PAGES: &[Page] = &[
     page!("/cluster/update", "update plan", Change, get(update::page)),
 ];
 
-/// Forms that are sent.
+/// The POST routes of forms.
 pub(crate) static FORMS: &[Page] = &[
     page!("/agents/change", "agent set many", Change, post(change::set_agents)),
     page!(
@@ -166,12 +167,13 @@ pub(crate) static FORMS: &[Page] = &[
     page!("/cluster/update/order", "update order", Change, post(update::order)),
 ];
 
-/// For the command line: who may open the socket is known by the side that it is on.
+/// Builds the router for the CLI. The caller's role is determined by the socket on which the request arrives.
 pub(crate) fn local(app: Arc<App>) -> Router {
     Router::new()
         .merge(operations::routes(&app, true))
         .route("/v1/status", guarded(&app, "cluster status", Read, get(orders::status)))
-        // Orders that go to the node agent where somebody may give them.
+        // Node daemon commands. Callers with write permission send them to the daemon directly, so this route
+        // exists to give viewers a permission error.
         .route(
             "/v1/{*rest}",
             guarded(&app, "node order", Change, get(api::unknown).post(api::unknown).put(api::unknown)),
@@ -184,7 +186,7 @@ pub(crate) fn local(app: Arc<App>) -> Router {
         .with_state(app)
 }
 
-/// For browsers and programs, over TLS.
+/// Builds the router for browsers and API clients over TLS.
 pub(crate) fn web(app: Arc<App>) -> Router {
     let add = |router: Router<Arc<App>>, page: &'static Page| {
         router.route(page.path, guarded(&app, page.operation, page.needs, (page.answers)()))
@@ -214,10 +216,10 @@ pub(crate) fn web(app: Arc<App>) -> Router {
 }
 
 async fn nowhere() -> Oops {
-    Refused::missing("There is no such page.").into()
+    Refused::missing("Page not found.").into()
 }
 
-/// Counts and times an answer.
+/// Middleware that records each response's status and latency.
 async fn measured(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let begin = tokio::time::Instant::now();
     let mut response = next.run(request).await;
@@ -246,10 +248,11 @@ async fn metrics(State(app): State<Arc<App>>) -> Response {
     figures(own_metrics(&app).await)
 }
 
-/// With the node agent's: who collects from elsewhere gets to the console alone.
+/// Returns the console's metrics together with the node daemon's, because remote scrapers can reach only the
+/// console.
 async fn all_metrics(State(app): State<Arc<App>>) -> Response {
     let node = elpis_node_api::request_text(&app.node.socket, "/metrics").await;
-    let node = node.inspect_err(|error| tracing::debug!(%error, "the node agent tells no figures"));
+    let node = node.inspect_err(|error| tracing::debug!(%error, "cannot read the node daemon's metrics"));
     let answers = u8::from(node.is_ok());
     let text = format!(
         "{}elpis_console_node_answers {answers}\n{}",

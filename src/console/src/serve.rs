@@ -1,4 +1,5 @@
-//! Listeners and connections, each bounded: how many, how long a handshake, how long a head may take.
+//! Listeners and connections, with limits on the number of connections, the TLS handshake time and the time
+//! to read request headers.
 
 use crate::access::Who;
 use axum::body::Body;
@@ -23,25 +24,25 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-/// Connections at the same time, each listener.
+/// Maximum number of concurrent connections per listener.
 const CONNECTIONS: usize = 512;
 const HANDSHAKE: Duration = Duration::from_secs(10);
 const HEAD: Duration = Duration::from_secs(15);
-/// Pause after a refused accept (no file handles left).
+/// Delay after a failed `accept`, for example when file descriptors run out.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long requests in flight may take once the process is told to stop.
+/// How long requests in flight may take to finish at shutdown.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// Address of the other side; in every request's extensions. `None` = the local socket.
+/// The client's IP address, stored in every request's extensions; `None` for the local socket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer(pub(crate) Option<IpAddr>);
 
-/// Binds the local socket: for root and the group alone.
+/// Binds the local socket, accessible only to root and the socket's group.
 pub(crate) fn bind_socket(path: &Path) -> std::io::Result<UnixListener> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
-    // Left behind by a process that was killed; one that lives is superseded by us.
+    // Remove a socket left by a killed process. If that process is still running, this one supersedes it.
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -51,7 +52,7 @@ pub(crate) fn bind_socket(path: &Path) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Serves a local socket, if there is one, until told to stop. Who may open it has this role.
+/// Serves a local socket, if there is one, until shutdown. Anyone who can open the socket gets `role`.
 pub(crate) async fn local(
     listener: Option<UnixListener>,
     role: Role,
@@ -74,15 +75,15 @@ pub(crate) async fn local(
     farewell(tracker).await;
 }
 
-/// The system's user at the other end.
+/// Returns the name of the system user at the other end of the socket.
 fn user_of(stream: &UnixStream) -> String {
     let Ok(peer) = stream.peer_cred() else { return "somebody".to_owned() };
     let user = User::from_uid(Uid::from_raw(peer.uid())).ok().flatten();
     user.map_or_else(|| format!("user {}", peer.uid()), |user| user.name)
 }
 
-/// Serves TLS until told to stop, while this node has the role of a console: without it the port is closed.
-/// `port`: open already.
+/// Serves TLS until shutdown while this node has the console role, and closes the port while it does not.
+/// `port` is the listener, if it is already bound.
 pub(crate) async fn tls_by_role(
     link: &Link,
     (mut port, address): (Option<TcpListener>, SocketAddr),
@@ -100,7 +101,7 @@ pub(crate) async fn tls_by_role(
             match TcpListener::bind(address).await {
                 Ok(bound) => port = Some(bound),
                 Err(error) => {
-                    tracing::warn!(%error, %address, "this node has a console again, but cannot open its port");
+                    tracing::warn!(%error, %address, "the console role was enabled, but its port cannot be opened");
                 }
             }
         }
@@ -114,16 +115,16 @@ pub(crate) async fn tls_by_role(
             () = tls(port, acceptor.clone(), routes.clone(), end) => return,
             Ok(_) = map.wait_for(|map| !has_role(link, map)) => {}
         }
-        tracing::info!(%address, "this node has no console by order of the cluster: its port is closed");
+        tracing::info!(%address, "the console role was disabled on this node; closed its port");
     }
 }
 
-/// Whether this node has a console by order.
+/// Returns whether this node has the console role.
 pub(crate) fn has_role(link: &Link, map: &Map) -> bool {
     map.has_role(link.welcome().node, elpis_node_api::Role::Console)
 }
 
-/// Serves TLS until told to stop.
+/// Serves TLS until shutdown.
 pub(crate) async fn tls(
     listener: TcpListener,
     acceptor: TlsAcceptor,
@@ -147,8 +148,8 @@ pub(crate) async fn tls(
                 Ok(Ok(stream)) => {
                     connection(stream, Peer(Some(from.ip().to_canonical())), routes, permit, stop).await;
                 }
-                Ok(Err(error)) => tracing::debug!(%error, %from, "handshake failed"),
-                Err(_) => tracing::debug!(%from, "handshake took too long"),
+                Ok(Err(error)) => tracing::debug!(%error, %from, "TLS handshake failed"),
+                Err(_) => tracing::debug!(%from, "TLS handshake timed out"),
             }
         });
     }
@@ -160,7 +161,7 @@ async fn next(open: &Arc<Semaphore>, stop: &CancellationToken) -> Option<OwnedSe
 }
 
 async fn refused(error: &std::io::Error) {
-    tracing::warn!(%error, "cannot take a connection");
+    tracing::warn!(%error, "cannot accept a connection");
     tokio::time::sleep(PAUSE).await;
 }
 
@@ -191,7 +192,7 @@ async fn connection(
         ended = served.as_mut() => ended,
         () = stop.cancelled() => {
             served.as_mut().graceful_shutdown();
-            // A page that follows what changes would stay for ever.
+            // A live page's event stream would otherwise keep the connection open forever.
             match tokio::time::timeout(FAREWELL, served).await {
                 Ok(ended) => ended,
                 Err(_) => return,

@@ -1,4 +1,4 @@
-//! What the node agent says of the cluster; works without the database.
+//! The cluster status as reported by the node daemon. It is available without the database.
 
 use elpis_node_api::{LinkError, Method};
 use serde::{Deserialize, Deserializer};
@@ -9,23 +9,23 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// An answer this young is given again: many pages, one question.
+/// How long a status is cached, so that many page views share one request.
 const FRESH: Duration = Duration::from_millis(300);
-/// A page does not wait longer for the node agent.
+/// Maximum time that a page waits for the node daemon.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// `GET /v1/status`, as far as pages show it. Fields that are missing are empty.
+/// The parts of `GET /v1/status` that pages show. Missing fields get their default values.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Status {
     pub(crate) state: String,
     #[serde(deserialize_with = "or_default")]
     pub(crate) cluster: String,
-    /// Which cluster it is, whatever its name.
+    /// The cluster's unique ID, which is independent of its name.
     #[serde(deserialize_with = "or_default")]
     pub(crate) uuid: String,
     pub(crate) generation: u64,
-    /// The node that answered.
+    /// The ID of the responding node.
     pub(crate) node: Option<u64>,
     pub(crate) master: Option<String>,
     pub(crate) term: u64,
@@ -40,11 +40,11 @@ pub(crate) struct Status {
     pub(crate) database: Database,
     pub(crate) history: Option<History>,
     pub(crate) jobs: BTreeMap<String, String>,
-    /// Virtual addresses, and who is to hold them.
+    /// The virtual IPs, each with the node that it is assigned to.
     pub(crate) addresses: BTreeMap<String, String>,
     pub(crate) moves: u64,
     pub(crate) update: Option<Update>,
-    /// Machines that say they wait to be let in.
+    /// The machines that announce that they are waiting to join.
     pub(crate) waiting: Vec<Waiting>,
     pub(crate) accept: Option<Accept>,
     pub(crate) failovers: Vec<Failover>,
@@ -53,7 +53,8 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// The state in which fault tolerance is shown. A single node never has any, which is only a warning.
+    /// Returns the state in which fault tolerance is shown. A single node never has any, which is only a
+    /// warning.
     pub(crate) fn tolerance_state(&self) -> &'static str {
         match self.can_lose {
             _ if self.master.is_none() => "critical",
@@ -64,34 +65,35 @@ impl Status {
     }
 }
 
-/// The history database that the nodes run.
+/// The status of the cluster-managed history database.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct History {
     pub(crate) primary: String,
     pub(crate) copies: Vec<String>,
-    /// It takes no more samples.
+    /// Whether the database has stopped accepting samples because its disk is nearly full.
     pub(crate) short_of_room: bool,
 }
 
 impl History {
-    /// Who has a whole copy; the first takes statements.
+    /// Returns the nodes that hold a complete replica, starting with the primary.
     pub(crate) fn nodes(&self) -> Vec<String> {
         std::iter::once(&self.primary).chain(&self.copies).cloned().collect()
     }
 }
 
-/// A machine that says it waits; `address` is its cluster port.
+/// A machine that is waiting to join; `address` is the address of its cluster port.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Waiting {
     pub(crate) name: String,
     pub(crate) address: String,
-    /// It runs from its medium: a restart loses its state.
+    /// Whether it runs from its install media, so that a restart loses its state.
     pub(crate) live: bool,
 }
 
-/// The last machine that was let in by its own words; `step` is empty when it is over.
+/// The progress of the latest join that used the joining machine's own code; `step` is empty once it has
+/// finished.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Accept {
@@ -103,21 +105,21 @@ pub(crate) struct Accept {
     pub(crate) error: String,
 }
 
-/// How quickly a silent node is given up.
+/// The timing profile, which determines how quickly an unresponsive node is declared dead.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Profile {
     pub(crate) wanted: String,
-    /// By which leases count.
+    /// The profile that currently determines lease validity.
     pub(crate) claim: String,
     pub(crate) settled: bool,
-    /// What a change under way waits for.
+    /// The condition that a profile change in progress is waiting for.
     pub(crate) waits: String,
-    /// The one that the measured margins fit; empty = not known.
+    /// The profile that the measured timing headroom supports; empty if unknown.
     pub(crate) fits: String,
 }
 
-/// Most voters do not answer; `since` in Unix milliseconds.
+/// Details of a quorum loss; `since` is in Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Majority {
@@ -142,17 +144,17 @@ pub(crate) struct Node {
     pub(crate) services: BTreeMap<String, String>,
     pub(crate) unfit: String,
     pub(crate) roles_off: Vec<String>,
-    /// Of how many shards it runs the checks, and why of none.
+    /// The number of shards whose checks this node runs, and the reason if it cannot run any.
     pub(crate) probes: u64,
     pub(crate) cannot_probe: String,
-    /// Version that it runs, and that of the image that it holds.
+    /// The version that the node runs, and the version of its stored update image.
     pub(crate) program: String,
     pub(crate) image: String,
     pub(crate) database: Option<Copy>,
     pub(crate) disk: Option<Disk>,
 }
 
-/// The last rollout of a newer version; `state`: `going`, `done` or `stopped`.
+/// The latest update rollout; `state` is `going`, `done` or `stopped`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Update {
@@ -163,7 +165,7 @@ pub(crate) struct Update {
     pub(crate) nodes: Vec<UpdateNode>,
 }
 
-/// A node's turn.
+/// One node's progress in a rollout.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct UpdateNode {
@@ -172,7 +174,7 @@ pub(crate) struct UpdateNode {
     pub(crate) text: String,
 }
 
-/// The disk of a node's copy of the database; bytes.
+/// The disk that holds a node's database replica; sizes are in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Disk {
@@ -195,7 +197,7 @@ pub(crate) struct Database {
     pub(crate) mode: String,
     pub(crate) epoch: u64,
     pub(crate) ready: bool,
-    /// Where the nodes run it.
+    /// The primary's node, if the database is cluster-managed.
     pub(crate) primary: Option<String>,
     pub(crate) ack_set: Vec<String>,
     pub(crate) failing_over: bool,
@@ -203,7 +205,8 @@ pub(crate) struct Database {
     pub(crate) moved: Vec<Moved>,
 }
 
-/// Nobody leads the database, and somebody is waited for; `since` and `heard` in Unix milliseconds.
+/// Details of a database that has no primary and is waiting for a node; `since` and `heard` are in Unix
+/// milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Waits {
@@ -222,7 +225,8 @@ pub(crate) struct Position {
     pub(crate) heard: i64,
 }
 
-/// A change of the database's primary; milliseconds since the master began it, `at` in Unix milliseconds.
+/// A change of the primary database. Durations are milliseconds since the master began the change; `at` is in
+/// Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Moved {
@@ -235,7 +239,7 @@ pub(crate) struct Moved {
     pub(crate) reason: String,
 }
 
-/// A node's copy of the database.
+/// The status of a node's database replica.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Copy {
@@ -245,7 +249,7 @@ pub(crate) struct Copy {
     pub(crate) works: bool,
 }
 
-/// Times in milliseconds from the last sign of life of the node; `at` in Unix milliseconds.
+/// A node failover. Durations are milliseconds since the node's last heartbeat; `at` is in Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Failover {
@@ -275,9 +279,9 @@ fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(d: D) ->
     Ok(Option::<T>::deserialize(d)?.unwrap_or_default())
 }
 
-/// Asks the node agent, at most some times a second.
+/// A caching client for the node daemon's status, which sends at most a few requests per second.
 pub(crate) struct NodeStatus {
-    /// The node agent's.
+    /// Path of the node daemon's socket.
     pub(crate) socket: PathBuf,
     last: Mutex<Option<(Instant, Arc<Status>)>>,
 }
@@ -287,7 +291,7 @@ impl NodeStatus {
         NodeStatus { socket, last: Mutex::new(None) }
     }
 
-    /// The status, at most 300 ms old.
+    /// Returns the cluster status, at most 300 ms old.
     pub(crate) async fn get(&self) -> Result<Arc<Status>, LinkError> {
         let mut last = self.last.lock().await;
         if let Some((at, status)) = last.as_ref()
@@ -298,7 +302,7 @@ impl NodeStatus {
         let asked = elpis_node_api::request(&self.socket, Method::GET, "/v1/status", None::<&()>);
         let status = tokio::time::timeout(PATIENCE, asked)
             .await
-            .map_err(|_| LinkError::Timeout { what: "its status".into(), seconds: PATIENCE.as_secs() })?;
+            .map_err(|_| LinkError::Timeout { what: "GET /v1/status".into(), seconds: PATIENCE.as_secs() })?;
         let status: Arc<Status> = Arc::new(status?);
         *last = Some((Instant::now(), status.clone()));
         Ok(status)

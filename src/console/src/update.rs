@@ -1,5 +1,5 @@
-//! A newer version for all nodes: its image comes in here and goes through to the node agent, which looks at it and keeps
-//! it; then it is begun and stopped here.
+//! Cluster updates. Streams an update image to the node daemon, which verifies and stores it, and starts and
+//! stops the rollout.
 
 use crate::access::sign_in::is_own_form;
 use crate::access::{Caller, Filled, ask, refusal};
@@ -22,14 +22,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// For all of an image, over a slow line too.
+/// Timeout for transferring a whole image, which allows for slow connections.
 const UPLOAD: Duration = Duration::from_secs(3600);
-/// So much of a form that is refused is read: no image is larger.
+/// Maximum number of bytes drained from a rejected form. No image is larger.
 const REST: usize = 1 << 30;
-/// Parts of an image on their way through.
+/// Number of image chunks buffered between the client and the node daemon.
 const PARTS: usize = 4;
 
-/// What a node agent says of an update that may be begun.
+/// The node daemon's plan for an update that could be started.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Plan {
@@ -57,7 +57,7 @@ fn outbound_settings(delivery: Delivery) -> OutboundSettings {
     }
 }
 
-/// An image that this node fetches from an address.
+/// Downloads an image from a URL and passes it to the node daemon.
 async fn fetch(caller: &Caller, app: &App, address: &str) -> Result<Value, Refused> {
     // An update must also work while the database is down.
     let (settings, hint) = match caller.delivery(app).await {
@@ -68,7 +68,7 @@ async fn fetch(caller: &Caller, app: &App, address: &str) -> Result<Value, Refus
     };
     let fetched = crate::fetch::fetch(address.trim(), &settings).await;
     let fetched = fetched.map_err(|why| {
-        Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("no image was fetched: {why}{hint}"))
+        Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot download the image: {why}{hint}"))
     })?;
     let ending = fetched.ending();
     send(caller, app, Body::new(fetched.body)).await.map_err(|refused| match ending.broke() {
@@ -83,12 +83,14 @@ struct Address {
     url: Option<String>,
 }
 
-/// `POST /api/v1/update/fetch {"url": "https://…/elpis-VERSION.iso"}`; without a body, from where this machine was told.
+/// `POST /api/v1/update/fetch {"url": "https://…/elpis-VERSION.iso"}`. Without a body, uses this machine's
+/// configured update URL.
 pub(crate) async fn fetch_by_api(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let Address { url } = if body.is_empty() { Address::default() } else { crate::api::read(&body)? };
     let url = url.or_else(|| app.updates.clone()).ok_or_else(|| {
         Refused::bad(
-            "no address: say {\"url\": \"https://…\"}; this machine was told none (elpis.updates=)"
+            "no URL was given and this machine has no default (elpis.updates=); send {\"url\": \
+             \"https://…\"}"
                 .to_owned(),
         )
     })?;
@@ -124,7 +126,7 @@ pub(crate) async fn order_by_api(
 }
 
 fn unknown(order: &str) -> Refused {
-    Refused::missing(format!("there is no order {order:?}; there are fetch, start and stop"))
+    Refused::missing(format!("unknown action {order:?}; use fetch, start or stop"))
 }
 
 pub(crate) async fn page(view: View, State(app): State<Arc<App>>) -> Response {
@@ -139,7 +141,7 @@ async fn shown(view: &View, app: &App, error: &str) -> Response {
     view.update(plan.as_ref().map_err(String::as_str), app.updates.as_deref().unwrap_or_default(), error)
 }
 
-/// The image by a form: its token comes before the file.
+/// Handles the image upload form. The CSRF token must precede the file.
 pub(crate) async fn image(
     view: View,
     State(app): State<Arc<App>>,
@@ -156,7 +158,7 @@ pub(crate) async fn image(
     }
     let field = form.next_field().await.map_err(odd)?;
     let Some(mut field) = field.filter(|field| field.name() == Some("image")) else {
-        return Ok(shown(&view, &app, "Choose the image's file first.").await);
+        return Ok(shown(&view, &app, "Choose an image file first.").await);
     };
     let (parts, mut coming) = mpsc::channel::<Result<Bytes, Error>>(PARTS);
     let body = futures_util::stream::poll_fn(move |context| coming.poll_recv(context));
@@ -197,7 +199,8 @@ pub(crate) async fn fetch_by_form(
     })
 }
 
-/// A browser that still sends would show a connection that breaks, and not the reason.
+/// Reads and discards the rest of a form. Otherwise a browser that is still uploading would show a broken
+/// connection instead of the error.
 async fn rest(mut form: Multipart) {
     let mut bytes = 0;
     while let Ok(Some(mut field)) = form.next_field().await {

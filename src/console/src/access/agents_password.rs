@@ -1,5 +1,5 @@
-//! The password that agents have to send is the cluster's. The Tentacle server of a node, which has no way to the database,
-//! reads it from a file.
+//! Copies the cluster-wide agent password to a file, because the node's Tentacle server has no database
+//! access.
 
 use crate::app::App;
 use elpis_node_api::durable::{remove, write_whole};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const EVERY: Duration = Duration::from_secs(2);
 
-/// Keeps the file in this folder as the cluster wants it, until told to stop.
+/// Keeps the password file in `dir` in sync with the cluster setting until shutdown.
 pub(crate) async fn keep_agents_password(app: &App, folder: &Path) {
     let file = folder.join(AGENTS_PASSWORD);
     let work = async {
@@ -21,7 +21,7 @@ pub(crate) async fn keep_agents_password(app: &App, folder: &Path) {
             let (file, password) = (file.clone(), general.agents_password);
             let kept = tokio::task::spawn_blocking(move || keep(&file, password.expose())).await;
             if let Ok(Err(error)) = kept {
-                tracing::warn!(%error, "the password of agents cannot be kept for the Tentacle server");
+                tracing::warn!(%error, "cannot write the agent password file for the Tentacle server");
             }
         }
     };

@@ -1,4 +1,4 @@
-//! The certificate that the operator gave this node lies in the database, too, so that backups hold it.
+//! Copies this node's custom certificate to the database, so that backups include it.
 
 use crate::app::App;
 use elpis_store::Secret;
@@ -9,10 +9,12 @@ use std::time::Duration;
 
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Keeps there what lies in this folder, and reports its expiry to self-monitoring, until told to stop.
+/// Copies the custom certificate in `dir` to the database, and reports the active certificate's expiry to
+/// self-monitoring, until shutdown.
 pub(crate) async fn keep_certificate(app: &App, folder: &Path) {
     let file = folder.join(given::FILE);
-    // What the database has of this node. After a start that is not known: one that a lost cluster left stays.
+    // The certificate last stored for this node. It is unknown at startup and assumed to be empty, so that a
+    // certificate restored from a lost cluster's backup is not deleted.
     let mut kept = Secret::default();
     let work = async {
         loop {
@@ -25,7 +27,7 @@ pub(crate) async fn keep_certificate(app: &App, folder: &Path) {
                     Secret::new(String::from_utf8_lossy(&pem).into_owned())
                 }
                 Ok(Err(error)) if error.kind() == ErrorKind::NotFound => Secret::default(),
-                // The console says so: see `Shown`.
+                // The TLS certificate resolver already reports an unreadable or invalid file.
                 _ => continue,
             };
             if pem == kept {
@@ -37,7 +39,7 @@ pub(crate) async fn keep_certificate(app: &App, folder: &Path) {
             match keeps.await {
                 Ok(()) => kept = pem,
                 Err(refused) => {
-                    tracing::debug!(why = %refused.text, "the certificate is not in the database yet");
+                    tracing::debug!(why = %refused.text, "cannot store the certificate in the database yet");
                 }
             }
         }

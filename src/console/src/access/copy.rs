@@ -1,5 +1,6 @@
-//! Orders to the cluster must work without the database: their audit is kept in Raft, and copied from there. Every node's
-//! console does it; a line counts once.
+//! Copies the cluster's audit log to the database. Cluster commands must work without the database, so they
+//! are audited in Raft first. Every node's console copies the entries; a key derived from each entry prevents
+//! duplicates.
 
 use crate::app::App;
 use aws_lc_rs::digest;
@@ -10,10 +11,10 @@ use std::time::Duration;
 
 const EVERY: Duration = Duration::from_secs(10);
 
-/// A line of the cluster's own audit.
+/// An entry of the cluster's audit log.
 #[derive(Clone, Debug, Deserialize)]
 struct Line {
-    /// Cluster time, Unix milliseconds.
+    /// Cluster time, in Unix milliseconds.
     at_ms: i64,
     who: String,
     what: String,
@@ -30,7 +31,7 @@ impl Line {
     }
 }
 
-/// Copies until told to stop.
+/// Copies new audit entries to the database until shutdown.
 pub(crate) async fn copy_cluster_audit(app: &App) {
     let mut newest = 0;
     let work = async {
@@ -41,7 +42,7 @@ pub(crate) async fn copy_cluster_audit(app: &App) {
             let lines = match lines.await {
                 Ok(lines) => lines,
                 Err(error) => {
-                    tracing::debug!(%error, "the cluster's audit is not copied");
+                    tracing::debug!(%error, "cannot read the cluster's audit log");
                     continue;
                 }
             };
@@ -51,7 +52,7 @@ pub(crate) async fn copy_cluster_audit(app: &App) {
                     store.note_order(&writer, by, &line.what, at).await
                 });
                 if let Err(refused) = copies.await {
-                    tracing::debug!(why = %refused.text, "the cluster's audit is not copied now");
+                    tracing::debug!(why = %refused.text, "cannot copy the cluster's audit log to the database; will retry");
                     break;
                 }
                 newest = line.at_ms;

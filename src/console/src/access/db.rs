@@ -1,4 +1,5 @@
-//! The database as the console uses it: follows the announced endpoint, keeps this writer's fence row.
+//! The console's database connection. It follows the endpoint that the node daemon announces and maintains
+//! the console's fence row.
 
 use crate::refusal::Refused;
 use axum::http::StatusCode;
@@ -9,15 +10,16 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How often session and endpoint are looked at.
+/// Interval between checks of the session and the endpoint.
 const LOOK: Duration = Duration::from_millis(200);
-/// Pause after a failure.
+/// Delay before retrying after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Times a write whose outcome is unknown is sent again: every write of the console counts once.
+/// Maximum retries of a write whose outcome is unknown. Retrying is safe because every console write is
+/// idempotent.
 const AGAIN: u32 = 3;
 const CONNECTIONS: u32 = 8;
 
-/// Handle on the database; clones share it.
+/// A database handle; clones share the connection pool.
 #[derive(Clone)]
 pub(crate) struct Db {
     held: Arc<RwLock<Held>>,
@@ -27,9 +29,9 @@ pub(crate) struct Db {
 #[derive(Default)]
 struct Held {
     store: Option<Store>,
-    /// Registered with the fence.
+    /// The writer that is registered with the fence, if any.
     writer: Option<Writer>,
-    /// Why there is no store.
+    /// The reason why `store` is `None`.
     why: String,
 }
 
@@ -43,27 +45,27 @@ impl Db {
         change(&mut self.held.write().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Messages of alerts that do not arrive; `None` = the database does not say.
+    /// Returns the number of undelivered notifications, or `None` if the database cannot be read.
     pub(crate) async fn undelivered(&self, now: i64) -> Option<i64> {
         let stuck = self.store().ok()?.undelivered(now).await.ok()?;
         Some(stuck.iter().map(|way| way.messages).sum())
     }
 
-    /// The state of self-monitoring, or why it cannot be read.
+    /// Returns the self-monitoring state, or the reason why it cannot be read.
     pub(crate) async fn self_monitoring(&self) -> Result<Option<SelfMonitoringState>, String> {
         let store = self.store().map_err(|refused| refused.text)?;
         store.self_monitoring().await.map_err(|error| error.to_string())
     }
 
-    /// For reading.
+    /// Returns the store for reading.
     pub(in crate::access) fn store(&self) -> Result<Store, Refused> {
         let held = self.held.read().unwrap_or_else(PoisonError::into_inner);
         held.store.clone().ok_or_else(|| {
-            Refused::unavailable(format!("{}; `elpis cluster status` works without it", held.why))
+            Refused::unavailable(format!("{}; `elpis cluster status` works without the database", held.why))
         })
     }
 
-    /// For writing: the store, and this process as the fence knows it.
+    /// Returns the store for writing, with this process's fence identity.
     fn writer(&self) -> Result<(Store, Writer), Refused> {
         let store = self.store()?;
         let session = self.gate.session_if_valid().ok_or_else(read_only)?;
@@ -71,22 +73,23 @@ impl Db {
         match &held.writer {
             Some(writer) if writer.session == session => Ok((store, writer.clone())),
             _ => Err(Refused::unavailable(
-                "this node has just got a new session and is registering with the database; try again in a second",
+                "this node has just started a new session and is registering with the database; try \
+                 again in a second",
             )),
         }
     }
 
-    /// Whether there is a database to read from.
+    /// Fails with the reason if the console has not connected to a database yet.
     pub(crate) fn is_there(&self) -> Result<(), Refused> {
         self.store().map(|_| ())
     }
 
-    /// True when changes can be made on this node right now.
+    /// Returns whether this node can currently write to the database.
     pub(crate) fn can_write(&self) -> bool {
         self.writer().is_ok()
     }
 
-    /// Runs an operator's change; one whose outcome is unknown is sent again.
+    /// Runs a write, and retries it if its outcome is unknown.
     pub(in crate::access) async fn write<T, F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<T, Refused>
     where
         F: Future<Output = Result<T, CommitError>>,
@@ -98,21 +101,22 @@ impl Db {
                 Ok(done) => return Ok(done),
                 Err(CommitError::Unknown(error)) if tries < AGAIN => {
                     tries += 1;
-                    tracing::warn!(%error, tries, "outcome unknown; the same change is sent again");
+                    tracing::warn!(%error, tries, "commit outcome unknown; retrying the write");
                 }
                 Err(CommitError::NotDone(StoreError::Moved)) if tries < AGAIN => tries += 1,
                 Err(CommitError::Fenced | CommitError::NoLease) => return Err(read_only()),
                 Err(CommitError::NotDone(error)) => return Err(error.into()),
                 Err(error @ CommitError::Unknown(_)) => {
                     return Err(Refused::internal(format!(
-                        "{error}; look whether the change is there before you repeat it"
+                        "{error}; check whether the change was applied before you retry"
                     )));
                 }
             }
         }
     }
 
-    /// A deletion: when it is sent again and finds nothing, the first try has done it.
+    /// Runs a deletion. "Not found" on a retry counts as success, because the first attempt deleted the
+    /// object.
     pub(in crate::access) async fn remove<F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<(), Refused>
     where
         F: Future<Output = Result<(), CommitError>>,
@@ -132,7 +136,7 @@ impl Db {
         }
     }
 
-    /// Follows endpoint and session until told to stop.
+    /// Tracks the database endpoint and the node's session until shutdown.
     pub(crate) async fn follow(self, link: Link, stop: CancellationToken) {
         let work = async {
             let map = link.map();
@@ -148,7 +152,7 @@ impl Db {
                 tokio::time::sleep(pause).await;
             }
         };
-        // Boxed: a future of the database's depth lives as long as the process.
+        // Boxed because the deeply nested database future is large and lives as long as the process.
         stop.run_until_cancelled(Box::pin(work)).await;
     }
 
@@ -159,7 +163,7 @@ impl Db {
             Some(store) => {
                 self.change(|held| held.writer = None);
                 if let Err(error) = store.switch(endpoint).await {
-                    tracing::warn!(%error, epoch = endpoint.epoch, "the new address does not answer yet");
+                    tracing::warn!(%error, epoch = endpoint.epoch, "the new database endpoint is not responding yet");
                     return PAUSE;
                 }
                 store
@@ -174,8 +178,8 @@ impl Db {
                         store
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "no database");
-                        self.change(|held| held.why = format!("no database: {error}"));
+                        tracing::warn!(%error, "cannot connect to the database");
+                        self.change(|held| held.why = format!("cannot connect to the database: {error}"));
                         return PAUSE;
                     }
                 }
@@ -184,7 +188,8 @@ impl Db {
         self.register(link, &store).await
     }
 
-    /// Each session anew: an earlier one's writer is shut out.
+    /// Registers with the fence once per session, which fences off the previous session's writer. Returns the
+    /// delay until the next poll.
     async fn register(&self, link: &Link, store: &Store) -> Duration {
         let Some(session) = self.gate.session_if_valid() else { return LOOK };
         let standing = self.held.read().unwrap_or_else(PoisonError::into_inner).writer.clone();
@@ -210,7 +215,8 @@ impl Db {
 
 fn read_only() -> Refused {
     Refused::unavailable(
-        "this node holds no lease right now, so it changes nothing; use another node, or look at `elpis cluster status`",
+        "this node is read-only because it holds no lease; use another node, or check `elpis cluster \
+         status`",
     )
 }
 

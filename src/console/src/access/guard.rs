@@ -1,4 +1,5 @@
-//! Before each operation: may this caller do it? Who may not is answered 403, and a try to change something is recorded.
+//! Permission check before each operation. Unauthorized callers get 403, and denied attempts to make a change
+//! are audited.
 
 use super::{Caller, Who};
 use crate::app::App;
@@ -14,7 +15,7 @@ use elpis_monitor::Right;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a refusal waits for its row of the audit.
+/// How long a denied request waits for its audit log entry to be written.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
@@ -24,7 +25,7 @@ struct Gate {
     needs: Right,
 }
 
-/// A route that only those may take who have this right.
+/// Wraps a route so that only callers with the given permission reach its handler.
 pub(crate) fn guarded(
     app: &Arc<App>,
     operation: &'static str,
@@ -36,7 +37,7 @@ pub(crate) fn guarded(
 
 async fn pass(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
     let Some(who) = request.extensions().get::<Who>().cloned() else {
-        return Refused::new(StatusCode::UNAUTHORIZED, "sign in first: POST /sign-in").into_response();
+        return Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in").into_response();
     };
     let caller = Caller { who, operation: gate.operation, needs: gate.needs };
     if caller.who.role.may(gate.needs) {
@@ -45,25 +46,26 @@ async fn pass(State(gate): State<Gate>, mut request: Request, next: Next) -> Res
     }
     let (name, operation) = (caller.name(), gate.operation);
     let way = match caller.who.means {
-        "command" => "Give the command as root (sudo), without --read-only".to_owned(),
-        _ => format!("An administrator can do it, or change that: `elpis user set {name} --role admin`"),
+        "command" => "Run the command as root (sudo), without --read-only".to_owned(),
+        _ => format!("Ask an administrator to run it, or to grant access with `elpis user set {name} --role admin`"),
     };
-    let text = format!("{name} may look at everything and change nothing; {operation} was not done. {way}");
+    let text = format!("Permission denied for {operation}: {name} has read-only access. {way}");
     if request.method() != Method::GET {
         record(&gate.app, caller, &text).await;
     }
     answer(request.uri().path(), Refused::new(StatusCode::FORBIDDEN, text))
 }
 
-/// Never in the way of the answer for long: without a database the journal has it.
+/// Audits a denied request without delaying the response for long. If the database is unavailable, only the
+/// journal records it.
 async fn record(app: &App, caller: Caller, text: &str) {
-    tracing::warn!(user = %caller.name(), operation = caller.operation, "refused: a reader changes nothing");
+    tracing::warn!(user = %caller.name(), operation = caller.operation, "permission denied: the user has read-only access");
     let Ok(by) = (Caller { needs: Right::Change, ..caller }).by() else { return };
     let (by, now) = (&by, app.now());
     let written = app.db.write(|store, writer| async move { store.refuse(&writer, by, text, now).await });
     match tokio::time::timeout(PATIENCE, written).await {
         Ok(Ok(())) => {}
-        Ok(Err(refused)) => tracing::warn!(why = %refused.text, "the refusal is not in the audit"),
-        Err(_) => tracing::warn!("the refusal is not in the audit: the database does not answer"),
+        Ok(Err(refused)) => tracing::warn!(why = %refused.text, "cannot write the denied request to the audit log"),
+        Err(_) => tracing::warn!("cannot write the denied request to the audit log: the database did not respond"),
     }
 }

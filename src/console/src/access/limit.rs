@@ -1,18 +1,19 @@
-//! How often somebody may fail to sign in, by address and by name. Pure but for its lock.
+//! Rate limiting of failed sign-ins, per client address and per user name. Performs no I/O.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// Seconds in which failures count.
+/// Length of the window in which failures are counted, in seconds.
 const WINDOW_S: i64 = 300;
-/// Failures from one address.
+/// Maximum failures per client address within the window.
 const PER_ADDRESS: u32 = 10;
-/// Failures for one name, from anywhere. Higher, because it also shuts out its owner.
+/// Maximum failures per user name within the window, from any address. Higher than the per-address limit,
+/// because reaching it also locks out the legitimate user.
 const PER_NAME: u32 = 30;
-/// Entries kept; beyond, the oldest go.
+/// Maximum number of counters. At the limit, expired counters are evicted first, then all of them.
 const ENTRIES: usize = 10_000;
 
-/// Counts failures.
+/// Failure counters for sign-in attempts.
 #[derive(Debug, Default)]
 pub(crate) struct Limiter {
     failures: Mutex<HashMap<String, (i64, u32)>>,
@@ -24,8 +25,11 @@ fn keys(address: &str, name: &str) -> [(String, u32); 2] {
 }
 
 impl Limiter {
-    /// `Err(seconds)`: too many failures; wait so long. Counts this try as a failure until [`succeeded`](Self::succeeded),
-    /// so that many tries at once do not slip through.
+    /// Starts an attempt. It counts as a failure until [`record_success`](Self::record_success) is called, so
+    /// that concurrent attempts cannot bypass the limit.
+    ///
+    /// # Errors
+    /// If there were too many failures; the error is the number of seconds to wait.
     pub(crate) fn begin(&self, address: &str, name: &str, now: i64) -> Result<(), i64> {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let keys = keys(address, name);
@@ -41,7 +45,8 @@ impl Limiter {
             failures.retain(|_, (since, _)| now - *since < WINDOW_S);
         }
         if failures.len() + 2 > ENTRIES {
-            // A flood of addresses: forgetting all is better than growing, and each address starts from zero anyway.
+            // Under a flood of addresses, clear the map to keep memory bounded. Each new address starts from
+            // zero anyway.
             failures.clear();
         }
         for (key, _) in keys {
@@ -54,7 +59,8 @@ impl Limiter {
         Ok(())
     }
 
-    /// The try said nothing about the password: a database that moves must lock nobody out.
+    /// Uncounts an attempt that ended before the password was checked, so that a database failover does not
+    /// lock users out.
     pub(crate) fn said_nothing(&self, address: &str, name: &str) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in keys(address, name) {
@@ -64,7 +70,7 @@ impl Limiter {
         }
     }
 
-    /// The password was right.
+    /// Resets the counters after a correct password.
     pub(crate) fn succeeded(&self, address: &str, name: &str) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in keys(address, name) {

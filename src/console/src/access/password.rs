@@ -1,4 +1,5 @@
-//! Passwords are changed, lost ones given anew, and the first one's file is removed when it opens nothing any more.
+//! Changing and resetting passwords, and removing the initial password file once that password is no longer
+//! valid.
 
 use super::sign_in::{ADMIN, Origin, checked, hashed, limited, redirect};
 use super::{Caller, Filled, Person};
@@ -19,38 +20,40 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Characters of a new one; length is what counts, so nothing else is asked for.
+/// Minimum length of a new password, in characters. Length matters most, so there are no complexity rules.
 const SHORTEST: usize = 12;
 const LONGEST: usize = 128;
-/// How often the first one's file is compared with what stands.
+/// Interval between comparisons of the initial password file with the stored hash.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Why an API does nothing for somebody, and what to do.
-pub(crate) const MUST_CHANGE: &str = "a machine made this password, and it must be changed before anything else is done: \
-    POST /api/v1/password with {\"current\": \"…\", \"new\": \"…\"}, or the console's page Account";
+/// The API error for a user who still has a generated password.
+pub(crate) const MUST_CHANGE: &str = "your password was generated and must be changed first: use POST /api/v1/password with {\"current\": \
+ \"…\", \"new\": \"…\"}, or the console's Account page";
 
-/// PURE: the paths of a change, and of going away.
+/// Returns whether a user who must change their password may access `path`: only the password change, the
+/// session and signing out are allowed.
 pub(crate) fn opens_before_a_change(path: &str) -> bool {
     matches!(path, "/account" | "/sign-out" | "/api/v1/session" | "/api/v1/password")
 }
 
-/// PURE: why a password is not taken.
+/// Returns the reason why a new password is unacceptable, if any.
 fn flaw(new: &str, user: &str) -> Option<String> {
     let length = new.chars().count();
     match () {
         () if length < SHORTEST => {
-            Some(format!("The new password has {length} characters; at least {SHORTEST} are needed."))
+            Some(format!("The new password has {length} characters, but at least {SHORTEST} are required."))
         }
-        () if length > LONGEST => Some(format!("The new password has more than {LONGEST} characters.")),
-        () if new.trim() != new => Some("The new password begins or ends with a blank.".to_owned()),
+        () if length > LONGEST => Some(format!("The new password must not have more than {LONGEST} characters.")),
+        () if new.trim() != new => Some("The new password must not begin or end with a space.".to_owned()),
         () if new.to_lowercase().contains(&user.to_lowercase()) => {
-            Some("The new password contains the user's name.".to_owned())
+            Some("The new password must not contain the user name.".to_owned())
         }
         () => None,
     }
 }
 
-/// A person's own change. A session that was stolen must not serve to guess.
+/// Changes the signed-in user's password. Attempts are rate-limited so that a stolen session cannot be used
+/// to guess the current password.
 async fn change(
     app: &App,
     caller: &Caller,
@@ -74,15 +77,15 @@ async fn change_checked(
         return Err(Refused::bad(why));
     }
     if new == current {
-        return Err(Refused::bad("The new password is the one that you have."));
+        return Err(Refused::bad("The new password must be different from the current one."));
     }
     let known = caller.store(app)?.user(&person.name).await?;
-    let known = known.ok_or_else(|| Refused::missing("There is no such user any more."))?;
+    let known = known.ok_or_else(|| Refused::missing("The user no longer exists."))?;
     if !checked(app, current, known.password.expose()).await? {
-        return Err(Refused::new(StatusCode::FORBIDDEN, "The current password is wrong."));
+        return Err(Refused::new(StatusCode::FORBIDDEN, "The current password is incorrect."));
     }
     set(app, caller, &person.name, new, Origin::Chosen, Some(person.token.hash())).await?;
-    tracing::warn!(user = %person.name, "changed the own password; all other sessions have ended");
+    tracing::warn!(user = %person.name, "user changed their password; all their other sessions were ended");
     Ok(())
 }
 
@@ -100,7 +103,7 @@ async fn set(
     Ok(())
 }
 
-/// One that this machine makes, or the one that was given, which a person chose.
+/// Validates and returns the given password, or generates one if none was given.
 pub(crate) fn made_or_given(given: Option<String>, user: &str) -> Result<(String, Origin), Refused> {
     match given {
         Some(given) => match flaw(&given, user) {
@@ -137,7 +140,7 @@ pub(crate) async fn submit(
 ) -> Result<Response, Oops> {
     let done = match form.new == form.again {
         true => change(&app, &view.caller, &view.person, form.current, form.new).await,
-        false => Err(Refused::bad("The two new passwords differ.")),
+        false => Err(Refused::bad("The new passwords do not match.")),
     };
     Ok(match done {
         Ok(()) => redirect("/account?changed=1"),
@@ -154,7 +157,7 @@ struct Own {
     new: String,
 }
 
-/// `POST /api/v1/password`: the own one, for programs that have signed in.
+/// `POST /api/v1/password`: changes the password of the signed-in API client.
 pub(crate) async fn own(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -172,7 +175,8 @@ struct Reset {
     password: Option<String>,
 }
 
-/// `POST /api/v1/users/NAME/password`, on the local socket only: a lost one. Without one in the body it is made.
+/// `POST /api/v1/users/NAME/password`, on the local socket only: resets a lost password. Generates one if the
+/// body has none.
 pub(crate) async fn reset(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -186,11 +190,11 @@ pub(crate) async fn reset(
         said["password"] = password.as_str().into();
     }
     set(&app, &caller, &name, password, origin, None).await?;
-    tracing::warn!(user = %name, "password given anew on this machine; all sessions have ended");
+    tracing::warn!(user = %name, "password reset on this machine; all of the user's sessions were ended");
     Ok(Json(said).into_response())
 }
 
-/// Removes the file of the first password once another one stands, on whatever node it was changed.
+/// Removes the initial password file once the password has been changed on any node.
 pub(crate) async fn retire_first(app: &App, file: &std::path::Path) {
     let mut compared = None::<String>;
     loop {
@@ -199,25 +203,27 @@ pub(crate) async fn retire_first(app: &App, file: &std::path::Path) {
             Ok(true) => {}
             Ok(false) => match removed(file.to_owned()).await {
                 Ok(()) => {
-                    tracing::info!(file = %file.display(), "the first password stands no more; its file is removed");
+                    tracing::info!(file = %file.display(), "the initial password is no longer valid; removed its file");
                 }
                 Err(error) => {
-                    tracing::warn!(%error, file = %file.display(), "the file of a password that opens nothing stays");
+                    tracing::warn!(%error, file = %file.display(), "cannot remove the obsolete initial password file");
                     return;
                 }
             },
-            Err(refused) => tracing::debug!(error = %refused.text, "the first password is not compared"),
+            Err(refused) => tracing::debug!(error = %refused.text, "cannot check the initial password"),
         }
         tokio::time::sleep(LOOK).await;
     }
 }
 
-/// For good: a screen that shows it again after a power cut would send people to a door that stays shut.
+/// Removes the file durably. Otherwise the status screen could show the obsolete password again after a power
+/// failure.
 async fn removed(file: std::path::PathBuf) -> std::io::Result<()> {
     tokio::task::spawn_blocking(move || durable::remove(&file)).await?
 }
 
-/// Whether it is the administrator's. Compared only when what is stored has changed: it takes a processor for a while.
+/// Returns whether `initial` is still the administrator's password. Verification is CPU-intensive, so it runs
+/// only when the stored hash has changed.
 async fn standing(app: &App, first: &str, compared: &mut Option<String>) -> Result<bool, Refused> {
     let Some(admin) = app.db.store()?.user(ADMIN).await? else { return Ok(true) };
     let stored = admin.password.expose();
@@ -238,8 +244,8 @@ mod tests {
         for (new, why) in [
             ("short", "5 characters"),
             ("pass word 12", ""),
-            (" correct horse", "blank"),
-            ("the Admin's own", "user's name"),
+            (" correct horse", "space"),
+            ("the Admin's own", "user name"),
             (&"x".repeat(LONGEST + 1), "more than"),
             (&"ü".repeat(SHORTEST), ""),
         ] {

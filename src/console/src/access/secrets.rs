@@ -1,4 +1,5 @@
-//! Files that are made once and only their owner reads: the first password, the token of `/metrics`, the TLS key.
+//! Secret files that are created once and are readable only by their owner: the initial password, the
+//! `/metrics` token and the TLS key.
 
 use super::sessions::hex;
 use aws_lc_rs::rand;
@@ -6,21 +7,24 @@ use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Longest file read.
+/// Maximum number of bytes read from a secret file.
 const LONGEST: u64 = 4096;
 
-/// What a file holds, without blanks at its ends; made with `content` when it is missing. The flag: it was made now.
+/// Returns the trimmed content of a file, creating it from `content` if it is missing. The flag is `true` if
+/// this call created it.
 pub(crate) fn read_or_make(path: &Path, content: impl FnOnce() -> Result<String>) -> Result<(String, bool)> {
     match read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         other => return other.map(|text| (text, false)),
     }
     let text = content()?;
-    // A link never replaces: of several processes one is first, and all read what it wrote, whole.
+    // A hard link never replaces an existing file, so exactly one of several racing processes wins, and all
+    // read its complete content.
     let draft = path.with_extension(format!("draft-{}", std::process::id()));
     let written = write(&draft, &text).and_then(|()| std::fs::hard_link(&draft, path));
     let _ = std::fs::remove_file(&draft);
-    // Its content is used after this, and kept by others: without the name it would be lost with the power.
+    // Sync the directory: the secret is used and stored elsewhere after this, so the file must survive a
+    // power failure.
     let written = written.and_then(|()| elpis_node_api::durable::sync_folder_of(path));
     match written {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok((read(path)?, false)),
@@ -33,12 +37,12 @@ fn read(path: &Path) -> Result<String> {
     std::fs::File::open(path)?.take(LONGEST).read_to_string(&mut text)?;
     let text = text.trim();
     if text.is_empty() {
-        return Err(Error::new(ErrorKind::InvalidData, "the file is empty; remove it and it is made again"));
+        return Err(Error::new(ErrorKind::InvalidData, "the file is empty; delete it so that it is generated again"));
     }
     Ok(text.to_owned())
 }
 
-/// Writes a file for its owner alone, on disk when this returns.
+/// Writes a file with mode 0600 and syncs it to disk.
 pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
     let mut file =
         std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -47,10 +51,10 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
     file.sync_all()
 }
 
-/// Sixteen random bytes as text.
+/// Returns 16 random bytes as a hex string.
 pub(crate) fn random() -> Result<String> {
     let mut bytes = [0; 16];
-    rand::fill(&mut bytes).map_err(|_| Error::other("this machine gives no random numbers"))?;
+    rand::fill(&mut bytes).map_err(|_| Error::other("the system's random number generator failed"))?;
     Ok(hex(&bytes))
 }
 

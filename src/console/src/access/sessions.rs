@@ -1,4 +1,5 @@
-//! Signed-in sessions. A token is 32 random bytes in a cookie; the database knows its SHA-256, so every node can check it.
+//! User sessions. A session token is 32 random bytes in a cookie. The database stores its SHA-256 hash, so
+//! every node can validate it.
 
 use super::sign_in::{Origin, origin};
 use crate::app::App;
@@ -9,26 +10,28 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use tokio::time::{Duration, Instant};
 
-/// A session ends after so long.
+/// Lifetime of a session, in seconds.
 pub(crate) const LIFETIME_S: i64 = 12 * 3600;
-/// A session seen in the database this recently is not asked for again. Signing out on another node takes as long.
+/// How long a cached session is trusted without a database lookup. A sign-out on another node takes up to
+/// this long to apply here.
 const FRESH: Duration = Duration::from_secs(10);
-/// While the database does not answer, a session seen before goes on for so long: the cluster page is needed then.
+/// How long a cached session stays valid while the database is unavailable, which is when operators need the
+/// cluster page.
 const WITHOUT_DATABASE: Duration = Duration::from_secs(3600);
-/// Sessions remembered.
+/// Maximum number of cached sessions.
 const REMEMBERED: usize = 1_000;
 
-/// Who asks.
+/// The signed-in user of a session.
 #[derive(Clone, Debug)]
 pub(crate) struct Person {
     pub(crate) name: String,
     pub(crate) token: Token,
-    /// A machine made the password: nothing but a change of it is open.
+    /// Whether the password was generated. If so, the user can do nothing but change it.
     pub(crate) must_change: bool,
     pub(crate) role: Role,
 }
 
-/// What the browser holds.
+/// A session token, as stored in the browser's cookie.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Token([u8; 32]);
 
@@ -42,7 +45,7 @@ impl Token {
     pub(crate) fn random() -> Result<Token, Refused> {
         let mut bytes = [0; 32];
         rand::fill(&mut bytes)
-            .map_err(|_| Refused::internal("this machine gives no random numbers; restart it"))?;
+            .map_err(|_| Refused::internal("the system's random number generator failed; restart this machine"))?;
         Ok(Token(bytes))
     }
 
@@ -61,20 +64,20 @@ impl Token {
         Some(Token(bytes))
     }
 
-    /// As the database knows it.
+    /// Returns the token's SHA-256 hash, as stored in the database.
     pub(crate) fn hash(&self) -> [u8; 32] {
         let mut hash = [0; 32];
         hash.copy_from_slice(digest::digest(&digest::SHA256, &self.0).as_ref());
         hash
     }
 
-    /// What a form has to bring: only a page of this session knows it.
+    /// Returns the CSRF token that forms must submit. Only pages served to this session contain it.
     pub(crate) fn csrf(&self) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
         hex(hmac::sign(&key, b"elpis form").as_ref())
     }
 
-    /// Marks something that this session has done itself.
+    /// Returns a MAC of `value`, as proof that this session performed the action that `value` identifies.
     pub(crate) fn seal(&self, what: u64) -> u64 {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
         let tag = hmac::sign(&key, format!("elpis done {what}").as_bytes());
@@ -86,7 +89,7 @@ impl Token {
     }
 }
 
-/// Equal, in a time that says nothing of where they differ.
+/// Compares two byte strings in constant time.
 pub(crate) fn same(a: &[u8], b: &[u8]) -> bool {
     constant_time::verify_slices_are_equal(a, b).is_ok()
 }
@@ -103,7 +106,7 @@ struct Known {
     seen: Instant,
 }
 
-/// Sessions that this process has seen in the database.
+/// A cache of the sessions that this process has read from the database.
 #[derive(Default)]
 pub(crate) struct Sessions {
     known: Mutex<HashMap<[u8; 32], Known>>,
@@ -128,7 +131,7 @@ impl Sessions {
         known.insert(hash, known_one);
     }
 
-    /// Of this user, but the one with this hash.
+    /// Evicts all sessions of `user` except the one with the hash `keep`.
     pub(crate) fn forget_all_but(&self, user: &str, keep: Option<&[u8; 32]>) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|hash, one| one.user != user || Some(hash) == keep);
@@ -139,12 +142,12 @@ impl Sessions {
     }
 }
 
-/// As the database keeps it.
+/// Converts the database's `is_admin` flag to a role.
 pub(crate) fn role(is_admin: bool) -> Role {
     if is_admin { Role::Admin } else { Role::Reader }
 }
 
-/// Whose session this is by the database, now.
+/// Looks a session up in the database, bypassing the cache.
 pub(crate) async fn confirmed(app: &App, token: Token) -> Result<Option<Person>, Refused> {
     let found = app.db.store()?.session(&token.hash(), app.now()).await?;
     Ok(found.map(|open| {
@@ -153,10 +156,10 @@ pub(crate) async fn confirmed(app: &App, token: Token) -> Result<Option<Person>,
     }))
 }
 
-/// Whose session this is, if it goes on.
+/// Returns the user of a valid session, from the cache if possible.
 pub(crate) async fn find(app: &App, token: Token) -> Result<Option<Person>, Refused> {
     let (hash, now) = (token.hash(), app.now());
-    // Who has to change a password may have done so on another node.
+    // Bypass the cache if a password change is pending: the user may have changed it on another node.
     if let Some((name, false, role)) = app.sessions.known(&hash, now, FRESH) {
         return Ok(Some(Person { name, token, must_change: false, role }));
     }

@@ -1,4 +1,4 @@
-//! Agents: listed, added, changed, deleted.
+//! API handlers that list, add, change and delete agents.
 
 use super::{Answer, json_text, objects, read, touched, wanted};
 use crate::access::Caller;
@@ -29,19 +29,19 @@ fn agent_json(row: &AgentRow) -> Value {
     })
 }
 
-/// The agent that a query names, if it names one.
+/// Looks up the agent of an optional query parameter.
 pub(super) async fn named(store: &Store, key: Option<&str>, now: i64) -> Result<Option<AgentRow>, Refused> {
     let Some(key) = key else { return Ok(None) };
     Ok(Some(by_key(store, key, now).await?))
 }
 
-/// By name, `id:` and id, or the name that is shown; to look at, a bare id does, too.
+/// Looks up an agent by name, `id:ID` or alias. A bare ID also matches, so use this only for reads.
 pub(crate) async fn by_key(store: &Store, key: &str, now: i64) -> Result<AgentRow, Refused> {
     let found = store.agent(key, now).await?;
-    found.ok_or_else(|| Refused::missing(format!("there is no agent {key}; `elpis agent list` shows all")))
+    found.ok_or_else(|| Refused::missing(format!("agent {key} not found; `elpis agent list` shows all agents")))
 }
 
-/// The agent as somebody sets it up.
+/// Returns the agent's configurable settings.
 pub(crate) async fn settings_of(store: &Store, row: &AgentRow, now: i64) -> Result<AgentSettings, Refused> {
     let parent = match row.agent.parent {
         AgentId(0) => None,
@@ -55,7 +55,8 @@ pub(crate) async fn settings_of(store: &Store, row: &AgentRow, now: i64) -> Resu
     })
 }
 
-/// One agent, with what its files say of it and what in them was not understood.
+/// Returns one agent, with the information from its reports and the parts of them that could not be
+/// interpreted.
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(key): Path<String>) -> Answer {
     let store = caller.store(&app)?;
     let row = by_key(&store, &key, app.now()).await?;
@@ -93,7 +94,7 @@ pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes
     Ok((status, Json(json!({ "id": id.0, "name": order.name, "new": new }))).into_response())
 }
 
-/// Changes settings of one agent.
+/// Changes the settings of one agent.
 pub(crate) async fn set(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -105,7 +106,7 @@ pub(crate) async fn set(
     Ok(Json(touched(&caller.order(&app, &SetAgents(vec![change])).await?)).into_response())
 }
 
-/// Settings for all that a name finds.
+/// A request to change all agents that match a name pattern.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Many {
@@ -119,14 +120,14 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
     let many: Many = read(&body)?;
     let settings = wanted(&many.settings)?;
     let store = caller.store(&app)?;
-    // Without * one agent is meant.
+    // A name without a wildcard refers to a single agent.
     let found: Vec<AgentId> = match many.name.contains('*') {
         true => store.find_agents(&many.name).await?.into_iter().map(|(id, _)| id).collect(),
         false => vec![called(&store, &many.name, app.now(), "changed").await?.agent.id],
     };
     if found.is_empty() {
         return Err(Refused::missing(format!(
-            "no agent is named {}; `elpis agent list` shows all",
+            "no agent matches {}; `elpis agent list` shows all agents",
             many.name
         )));
     }
@@ -161,17 +162,17 @@ pub(crate) async fn copy_checks(
     Ok(Json(json!({ "new": done.done })).into_response())
 }
 
-/// What cannot be taken back is done to nobody by a bare id, nor by a name that is only shown: another agent may be shown so
-/// tomorrow.
+/// Looks up the agent to change or delete. A bare ID is rejected, because the change may be irreversible.
+/// Deletion also rejects an alias, which may refer to another agent tomorrow.
 async fn called(store: &Store, key: &str, now: i64, done: &str) -> Result<AgentRow, Refused> {
     let Some(row) = store.agent_called(key, now).await? else {
         let text = match store.agent(key, now).await? {
             Some(row) => format!(
-                "there is no agent named {key}; nothing was {done}. The one with the id {key} is {}: if you mean it, say \
-                 id:{key}",
+                "there is no agent named {key}, so nothing was {done}. ID {key} belongs to {}; to \
+                 select that agent, use id:{key}",
                 row.agent.alias
             ),
-            None => format!("there is no agent {key}; `elpis agent list` shows all"),
+            None => format!("agent {key} not found; `elpis agent list` shows all agents"),
         };
         return Err(Refused::missing(text));
     };
@@ -182,8 +183,8 @@ pub(crate) async fn delete(caller: Caller, State(app): State<Arc<App>>, Path(key
     let row = called(&caller.store(&app)?, &key, app.now(), "deleted").await?;
     if row.agent.name != key && !key.starts_with("id:") {
         return Err(Refused::missing(format!(
-            "there is no agent named {key}; nothing was deleted. The one that is shown so is named {}: to delete it, say \
-             id:{}",
+            "there is no agent named {key}, so nothing was deleted. It is the alias of agent {}; to \
+             delete that agent, use id:{}",
             row.agent.name, row.agent.id
         )));
     }

@@ -1,4 +1,4 @@
-//! Who is told of what, by which ways, and what was told.
+//! API handlers for notification channels, alert rules, delivery settings and the notification log.
 
 use super::problems::local_offset_s;
 use super::{Answer, MOST, json_text, module_id, modules, read, touched, wanted};
@@ -23,7 +23,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// All settings that may be read.
+/// Returns all settings except secrets as a JSON object.
 fn settings<T>(of: &T, list: &'static [Setting<T>]) -> Value {
     let readable = list.iter().filter(|one| one.typed != Typed::Secret);
     readable.map(|one| (one.name.to_owned(), Value::from((one.get)(of)))).collect()
@@ -101,8 +101,8 @@ pub(crate) async fn save_rule(
     );
     if is_new && app.link.gate().lease().level < SELF_MONITORING_LEVEL {
         return Err(Refused::unavailable(
-            "when: this condition needs the current version on every node. Finish the update, or try again in a \
-             minute if the master has just changed",
+            "when: this condition requires the current version on every node. Finish the update, or \
+             try again in a minute if the master has just changed",
         ));
     }
     caller.order(app, command).await
@@ -156,7 +156,7 @@ pub(crate) async fn set_delivery(caller: Caller, State(app): State<Arc<App>>, bo
     Ok(Json(touched(&caller.order(&app, &order).await?)).into_response())
 }
 
-/// What a form or a program says of a first set-up.
+/// Builds the initial alert setup command from the values of a form or an API request.
 pub(crate) fn set_up(mut wanted: Wanted) -> SetUpAlerts {
     let mut take = |name: &str| wanted.remove(name).unwrap_or_default();
     let (mail, web) = (take("mail"), take("webhook"));
@@ -215,9 +215,9 @@ pub(crate) async fn messages(
     Ok(json_text(&rows.iter().map(message_json).collect()))
 }
 
-/// As in an address.
+/// Parses a notification ID from a URL path.
 fn message_id(typed: &str) -> Result<u64, Refused> {
-    typed.parse().map_err(|_| Refused::bad(format!("{typed:?} is no id of a message")))
+    typed.parse().map_err(|_| Refused::bad(format!("{typed:?} is not a valid notification ID")))
 }
 
 pub(crate) async fn resend(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {
@@ -230,7 +230,7 @@ pub(crate) async fn dismiss(caller: Caller, State(app): State<Arc<App>>, Path(id
     Ok(Json(touched(&caller.order(&app, &order).await?)).into_response())
 }
 
-/// Who would be told of a module's problem. Nothing is sent.
+/// Returns the channels that would be notified of a module's problem. Sends nothing.
 pub(crate) async fn who(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {
     let store = caller.store(&app)?;
     let row = modules::by_id(&store, module_id(&id)?).await?;

@@ -1,4 +1,4 @@
-//! Who changed what, and taking it back.
+//! API handlers that read the audit log and undo changes.
 
 use super::{Answer, json_text, touched};
 use crate::access::Caller;
@@ -33,7 +33,7 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Query(ask)
 
 fn row_id(text: &str) -> Result<u64, Refused> {
     text.parse()
-        .map_err(|_| Refused::bad(format!("{text:?} is no row of the audit; `elpis audit list` shows them")))
+        .map_err(|_| Refused::bad(format!("{text:?} is not a valid audit entry ID; `elpis audit list` shows the IDs")))
 }
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {

@@ -1,4 +1,4 @@
-//! Network checks: listed, added.
+//! API handlers that list and add network checks.
 
 use super::time_input::TimeInput;
 use super::{Answer, json_text, read};
@@ -21,26 +21,28 @@ use serde_json::json;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// Checks of one bulk request.
+/// Maximum number of checks in one bulk request.
 const BULK: usize = 5_000;
 
-/// What a new check is made from.
+/// Returns the parameters of the `check add` operation.
 pub(crate) fn fields() -> Vec<Field> {
     let field = |name, typed, required, help| Field { name, help, place: Place::Body, typed, required };
     vec![
-        field("check", Typed::Text, true, "What is checked, such as ping 10.0.0.1 or tcp mail:25"),
+        field("check", Typed::Text, true, "Check definition, such as ping 10.0.0.1 or tcp mail:25"),
         field(
             "agent",
             Typed::Text,
             false,
-            "Agent that gets it; made if missing. Without: the one named after the target",
+            "Agent to add the check to, created if necessary. Defaults to an agent named after the \
+             target",
         ),
-        field("name", Typed::Text, false, "Its name; without: the text of the check"),
+        field("name", Typed::Text, false, "Name of the check. Defaults to the check definition"),
         field(
             "interval_s",
             Typed::Duration,
             false,
-            "Time between two runs, in seconds or as 5m; without: the agent's interval",
+            "Interval between runs, in seconds or as a duration such as 5m. Defaults to the agent's \
+             interval",
         ),
     ]
 }
@@ -63,7 +65,7 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer 
     Ok(json_text(&rows.iter().map(check).collect()))
 }
 
-/// `host`, or `host:port` where a port is part of it.
+/// Returns the check's target as `host`, or `host:port` if it has a port.
 pub(crate) fn target(row: &ModuleRow) -> String {
     match &row.module.check {
         Some(check) if check.port == 0 => check.target.clone(),
@@ -73,7 +75,7 @@ pub(crate) fn target(row: &ModuleRow) -> String {
     }
 }
 
-/// A check as a person writes it; see [`parse_check`].
+/// A request to add a check, in the syntax of [`parse_check`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CheckOrder {
@@ -84,14 +86,14 @@ pub(crate) struct CheckOrder {
     pub(crate) interval_s: TimeInput,
 }
 
-/// A check that stands.
+/// A check that was added or already existed.
 #[derive(Serialize)]
 pub(crate) struct Added {
     pub(crate) id: u32,
-    /// Name of its agent.
+    /// The name of the check's agent.
     pub(crate) agent: String,
     pub(crate) name: String,
-    /// `false` = it was there already, and nothing was changed.
+    /// `false` if the check already existed and nothing was changed.
     pub(crate) new: bool,
 }
 
@@ -101,12 +103,12 @@ struct BulkOrder {
     checks: Vec<CheckOrder>,
 }
 
-/// Agents by what they are called: many are looked up with one question.
+/// An index of agents by ID, name and alias, so that a bulk request needs only one query.
 #[derive(Default)]
 struct Names {
     by_id: HashMap<u32, String>,
     names: HashSet<String>,
-    /// Names of agents that are shown so.
+    /// Agent names by alias.
     shown: HashMap<String, Vec<String>>,
 }
 
@@ -121,11 +123,12 @@ impl Names {
         names
     }
 
-    /// The name of the agent that is meant. A name that nobody has yet becomes an agent, as a bare target does.
+    /// Resolves `id:ID`, a name or an alias to an agent name. An unknown name is returned unchanged; that
+    /// agent is then created, as it is for a check without an agent.
     fn find(&self, key: String) -> Result<String, Refused> {
         if let Some(Ok(id)) = key.strip_prefix("id:").map(str::parse::<u32>) {
             let name = self.by_id.get(&id).cloned();
-            return name.ok_or_else(|| Refused::missing(format!("there is no agent {key}")));
+            return name.ok_or_else(|| Refused::missing(format!("agent {key} not found")));
         }
         if self.names.contains(&key) {
             return Ok(key);
@@ -135,13 +138,13 @@ impl Names {
             Some([one]) => Ok(one.clone()),
             Some(several) => {
                 let names = several.join(", ");
-                Err(Refused::bad(format!("several agents are shown as {key:?}; use the name: {names}")))
+                Err(Refused::bad(format!("several agents have the alias {key:?}; use one of their names: {names}")))
             }
         }
     }
 }
 
-/// Checks as orders of the store.
+/// Parses check requests and resolves their agents.
 async fn orders(store: &Store, orders: Vec<CheckOrder>) -> Result<Vec<NewCheck>, Refused> {
     let many = orders.len() > 1;
     let names = match orders.iter().any(|order| order.agent.is_some()) {
@@ -164,13 +167,13 @@ pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes
     Ok((StatusCode::CREATED, Json(add_one(&caller, &app, read(&body)?).await?)).into_response())
 }
 
-/// Adds a check; one of that name in that agent stays as it is.
+/// Adds a check. If the agent already has a check of that name, it is left unchanged.
 pub(crate) async fn add_one(caller: &Caller, app: &App, order: CheckOrder) -> Result<Added, Refused> {
     let store = caller.store(app)?;
     let check = orders(&store, vec![order]).await?;
     let added = place(caller, app, &check).await?;
     let (module, new) =
-        added.first().ok_or_else(|| Refused::internal("the database added no check; try again"))?;
+        added.first().ok_or_else(|| Refused::internal("the database did not add the check; try again"))?;
     let agent = store.agent_called(&format!("id:{}", module.agent), app.now()).await?;
     let agent = agent.map_or_else(|| module.agent.to_string(), |row| row.agent.name);
     Ok(Added { id: module.id.0, agent, name: module.name.clone(), new: *new })
@@ -179,7 +182,7 @@ pub(crate) async fn add_one(caller: &Caller, app: &App, order: CheckOrder) -> Re
 pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let order: BulkOrder = read(&body)?;
     if order.checks.len() > BULK {
-        return Err(Refused::bad(format!("more than {BULK} checks in one request; split them")));
+        return Err(Refused::bad(format!("a request may contain at most {BULK} checks; split them into several requests")));
     }
     let checks = orders(&caller.store(&app)?, order.checks).await?;
     let stand = place(&caller, &app, &checks).await?;
@@ -187,7 +190,8 @@ pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: 
     Ok(Json(json!({ "added": stand.len(), "new": new })).into_response())
 }
 
-/// The checks as they stand; `true` = new. After an error those of finished transactions stand: adding all again is harmless.
+/// Adds checks in batches and returns each stored module with `true` if it is new. After an error, the
+/// batches already committed remain; repeating the whole request is safe.
 async fn place(caller: &Caller, app: &App, checks: &[NewCheck]) -> Result<Vec<(Module, bool)>, Refused> {
     let mut placed = Vec::with_capacity(checks.len());
     for part in checks.chunks(AddChecks::MOST) {

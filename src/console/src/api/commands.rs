@@ -14,17 +14,17 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A command that is installed, or that a channel refers to.
+/// A command that is installed or that a channel refers to.
 #[derive(Debug, Serialize)]
 pub(crate) struct AlertCommand {
     pub(crate) name: String,
-    /// The node whose folder was read.
+    /// The node whose command directory was read.
     pub(crate) node: String,
     /// `ready`, `unusable` or `missing`.
     pub(crate) status: &'static str,
-    /// Why it cannot be run; empty if it can.
+    /// The reason why the command cannot be run; empty if it can.
     pub(crate) error: String,
-    /// The names of the channels that run it.
+    /// The names of the channels that run the command.
     pub(crate) channels: Vec<String>,
 }
 

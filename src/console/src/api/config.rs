@@ -1,4 +1,5 @@
-//! The whole set-up as one document: shown, and made from one. Only what differs from a new agent or module stands in it.
+//! Exports and applies the whole configuration as one document. The document contains only settings that
+//! differ from the defaults of a new agent or module.
 
 use super::{Answer, BODY, json_text, objects, read, touched, wanted};
 use crate::access::Caller;
@@ -22,16 +23,19 @@ use serde_json::{Map, Value, json};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// Rows that the store reads at most.
+/// The store's row limit for a list. A list of this length may be truncated.
 const MOST: usize = 100_000;
-/// Version of the document.
+/// Version of the document format.
 const VERSION: u64 = 1;
-/// The largest document to apply. An export grows on its way back, because the command line sends every value as a string.
+/// Maximum size of a document to apply, in bytes. It exceeds the export limit because the CLI sends every
+/// value as a string, which makes the document larger.
 const MAX_DOCUMENT_BYTES: usize = 2 * BODY;
 
-/// Settings that differ from those of `usual`, typed as programs expect them. Secrets are left out.
+/// Returns the settings that differ from `defaults`, as JSON values of the matching type. Secrets are
+/// omitted.
 ///
-/// So are values that a report has set and that could not be applied to a new object; `omit` gets the reason for each.
+/// Values that a report has set but that could not be applied to a new object are omitted too; `omit`
+/// receives the reason for each.
 fn differing<T: Clone>(
     settings: &'static [Setting<T>],
     one: &T,
@@ -58,7 +62,7 @@ fn differing<T: Clone>(
     readable.filter_map(value).collect()
 }
 
-/// A module as one that has just been made.
+/// Returns a module with the same name and type, and default settings.
 fn usual(module: &Module) -> Module {
     let usual = Module::with_defaults(AgentId(0), &module.name, module.module_type);
     Module { check: module.check.as_ref().map(|_| Check::default()), ..usual }
@@ -120,7 +124,8 @@ pub(crate) async fn export(caller: Caller, State(app): State<Arc<App>>, Query(pa
         by_agent.entry(row.module.agent).or_default().push(line);
     }
     let mut agents = agents;
-    // Every cluster creates the built-in agent by itself, so a full export has only what an operator changed.
+    // Every cluster creates the built-in agent automatically, so a full export includes only what an operator
+    // changed.
     agents.retain(|row| {
         let agent = &row.agent;
         let is_changed =
@@ -150,7 +155,8 @@ pub(crate) async fn export(caller: Caller, State(app): State<Arc<App>>, Query(pa
         {
             line[name] = value;
         }
-        // Its files say it; written here, it would be theirs no more.
+        // The address comes from the agent's reports. Exporting it would turn it into a fixed address when
+        // the document is applied.
         if !agent.fixed_ip && agent.last_remote_contact > 0 {
             line.as_object_mut().and_then(|line| line.remove("address"));
         }
@@ -171,14 +177,15 @@ pub(crate) async fn export(caller: Caller, State(app): State<Arc<App>>, Query(pa
     Ok(json_text(&document))
 }
 
-/// Whether a module of the built-in agent has no settings but those with which self-monitoring creates it.
+/// Returns whether a module of the built-in agent has only the settings that self-monitoring creates it with.
 fn has_only_reported_settings(module: &Value) -> bool {
     let reported = ["name", "type", "description", "unit", "warning", "critical"];
     module.as_object().is_some_and(|settings| settings.keys().all(|name| reported.contains(&name.as_str())))
 }
 
 fn too_large() -> Refused {
-    let text = "the set-up is too large for one file; take some agents at a time: `elpis config export --agent 'web*'`";
+    let text = "the configuration is too large for one file; export a subset of the agents, such as `elpis config \
+     export --agent 'web*'`";
     Refused::bad(text)
 }
 
@@ -188,14 +195,14 @@ struct Document {
     version: Value,
     groups: Option<Vec<Map<String, Value>>>,
     agents: Option<Vec<Map<String, Value>>>,
-    /// What an export has left out.
+    /// The export's list of omitted items; accepted and ignored.
     #[serde(rename = "omitted")]
     _omitted: Option<serde::de::IgnoredAny>,
     #[serde(default)]
     dry_run: bool,
 }
 
-/// The name out of an object, and its settings.
+/// Splits an object into its name and its remaining settings.
 fn named(mut object: Map<String, Value>, what: &str) -> Result<(String, Map<String, Value>), Refused> {
     match object.remove("name") {
         Some(Value::String(name)) if !name.is_empty() => Ok((name, object)),
@@ -204,18 +211,18 @@ fn named(mut object: Map<String, Value>, what: &str) -> Result<(String, Map<Stri
     }
 }
 
-/// A module by its type; a check also as a person writes it: `check: ping 10.0.0.1`.
+/// Parses a module, given either by its type or, for a check, in check syntax: `check: ping 10.0.0.1`.
 fn module(agent: &str, object: Value) -> Result<ConfigModule, Refused> {
     let odd = |why: String| Refused::bad(format!("agent {agent}: {why}"));
     let object = match object {
         Value::Object(object) => object,
         Value::String(check) => Map::from_iter([("check".to_owned(), Value::from(check))]),
-        other => return Err(odd(format!("{other} is no module"))),
+        other => return Err(odd(format!("{other} is not a valid module"))),
     };
     if let Some(Value::String(check)) = object.get("check") {
         let name = object.get("name").and_then(Value::as_str);
         let base = parse_check::parse(check, name, 0).map_err(|error| odd(format!("{check}: {error}")))?;
-        // What the text says counts for one that stands, too.
+        // Settings implied by the check definition also apply to an existing module.
         let usual = usual(&base);
         let said = MODULE.iter().filter(|one| (one.has)(&base) && (one.get)(&base) != (one.get)(&usual));
         let mut settings: Wanted = said.map(|one| (one.name.to_owned(), (one.get)(&base))).collect();
@@ -229,7 +236,7 @@ fn module(agent: &str, object: Value) -> Result<ConfigModule, Refused> {
     let is_typed = kind.is_some() || is_check;
     let kind = kind.as_ref().and_then(Value::as_str).unwrap_or("generic_data");
     let kind = ModuleType::from_name(kind)
-        .ok_or_else(|| odd(format!("module {name}: there is no type {kind:?}")))?;
+        .ok_or_else(|| odd(format!("module {name}: unknown type {kind:?}")))?;
     let mut base = Module::with_defaults(AgentId(0), &name, kind);
     base.check = is_check.then(Check::default);
     Ok(ConfigModule { base, is_typed, wanted: wanted(&Value::Object(object))? })
@@ -245,7 +252,7 @@ fn agent(object: Map<String, Value>) -> Result<ConfigAgent, Refused> {
                 modules
                     .extend(list.into_iter().map(|one| module(&name, one)).collect::<Result<Vec<_>, _>>()?);
             }
-            Some(other) => return Err(Refused::bad(format!("agent {name}: {part} is a list, not {other}"))),
+            Some(other) => return Err(Refused::bad(format!("agent {name}: {part} must be a list, but is {other}"))),
         }
     }
     Ok(ConfigAgent { wanted: wanted(&Value::Object(object))?, name, modules })
@@ -253,13 +260,14 @@ fn agent(object: Map<String, Value>) -> Result<ConfigAgent, Refused> {
 
 pub(crate) async fn apply(caller: Caller, State(app): State<Arc<App>>, body: Body) -> Answer {
     let body = to_bytes(body, MAX_DOCUMENT_BYTES).await.map_err(|error| {
-        let text = format!("the document cannot be read ({error}); the maximum is {MAX_DOCUMENT_BYTES} bytes, so split a larger one");
+        let text = format!("cannot read the document ({error}); the maximum size is {MAX_DOCUMENT_BYTES} bytes, so split \
+         a larger one");
         Refused::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     })?;
     let document: Document = read(&body)?;
     let version = document.version.as_f64().or_else(|| document.version.as_str()?.trim().parse().ok());
     if version != Some(VERSION as f64) {
-        let text = format!("the document has version {}, this program reads {VERSION}", document.version);
+        let text = format!("the document has version {}, but only version {VERSION} is supported", document.version);
         return Err(Refused::bad(text));
     }
     let group = |object| {
@@ -279,7 +287,7 @@ pub(crate) async fn apply(caller: Caller, State(app): State<Arc<App>>, body: Bod
     Ok(Json(response).into_response())
 }
 
-/// Applies or tries each batch in a transaction of its own, and returns what they touched.
+/// Applies or dry-runs each batch in its own transaction, and returns the changed objects.
 async fn apply_batches(
     caller: &Caller,
     app: &App,

@@ -1,4 +1,4 @@
-//! A module's past in points, as its graph shows it: JSON for programs, CSV for spreadsheets.
+//! A module's history as the time series that its graph shows, in JSON or CSV.
 
 use super::time_input::{ClusterClock, TimeInput};
 use super::{Answer, json_text, module_id, modules};
@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
-/// Seconds shown when no start is asked for.
+/// Length of the time range when no start is given, in seconds.
 const DAY_S: i64 = 86_400;
 
 #[derive(Default, Deserialize)]
@@ -38,7 +38,7 @@ pub(crate) async fn show(
         None | Some("" | "json") => false,
         Some("csv") => true,
         Some(other) => {
-            return Err(Refused::bad(format!("there is no format {other:?}; there are json and csv")));
+            return Err(Refused::bad(format!("unknown format {other:?}; use json or csv")));
         }
     };
     let now = app.now();
@@ -63,15 +63,15 @@ pub(crate) async fn show(
     })))
 }
 
-/// Seconds of a point in which the module was unknown.
+/// Returns the number of seconds within a point's interval during which the module was unknown.
 fn unknown_s(point: &Point, unknown: &[(i64, i64)]) -> i64 {
     unknown.iter().map(|(begin, end)| (point.to.min(*end) - point.from.max(*begin)).max(0)).sum()
 }
 
-/// PURE: what a file of a past has to say of itself.
+/// Returns the warnings that an export must include if the time series is incomplete.
 pub(crate) fn missing(past: &Past) -> impl Iterator<Item = &'static str> {
-    let away = past.away.then_some("older values are missing: the history database could not be reached");
-    let cut = past.cut.then_some("too many values: the end of the time is missing; choose a shorter one");
+    let away = past.away.then_some("older values are missing: the history database is unreachable");
+    let cut = past.cut.then_some("too many values: the end of the time range is missing; choose a shorter range");
     away.into_iter().chain(cut)
 }
 
@@ -102,6 +102,6 @@ mod tests {
         assert_eq!(csv(&past), lines);
         let past = Past { away: true, cut: true, ..past };
         let more = csv(&past).strip_prefix(lines).map(|more| more.lines().count());
-        assert_eq!(more, Some(2), "a file that lacks something says so");
+        assert_eq!(more, Some(2), "an incomplete export must include warnings");
     }
 }

@@ -1,4 +1,4 @@
-//! Planned downtimes.
+//! API handlers for scheduled downtimes.
 
 use super::{Answer, json_text, read};
 use crate::access::Caller;
@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The shortest and the longest downtime, in seconds.
+/// Valid range of a downtime's duration, in seconds.
 const LENGTHS_S: std::ops::RangeInclusive<u32> = 60..=366 * 86_400;
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer {
@@ -28,7 +28,7 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer 
     Ok(json_text(&downtimes.iter().map(|one| downtime_json(one, &groups, &clock)).collect()))
 }
 
-/// Name of the group that a downtime was planned for; empty = all.
+/// Returns the name of the group that a downtime applies to; empty means all groups.
 pub(crate) fn group_of<'a>(downtime: &Downtime, groups: &'a [Group]) -> &'a str {
     let first = downtime.scope.groups.first();
     groups.iter().find(|group| Some(&group.id) == first).map_or("", |group| &group.name)
@@ -43,7 +43,7 @@ fn downtime_json(one: &Downtime, groups: &[Group], clock: &ClusterClock) -> Valu
     })
 }
 
-/// As it is typed; `for` is how long.
+/// A request to schedule a downtime, with unparsed values. `for` is the duration.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Plan {
@@ -86,7 +86,7 @@ pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes
 }
 
 pub(crate) async fn end(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {
-    let id: u32 = id.parse().map_err(|_| Refused::bad(format!("{id:?} is no id of a downtime")))?;
+    let id: u32 = id.parse().map_err(|_| Refused::bad(format!("{id:?} is not a valid downtime ID")))?;
     caller.remove(&app, &EndDowntime(id)).await?;
     Ok(Json(json!({ "ended": id })).into_response())
 }

@@ -1,4 +1,4 @@
-//! What happened, as JSON or for a spreadsheet.
+//! API handlers that list events, as JSON or CSV, and set their status.
 
 use super::modules::HISTORY_AWAY;
 use super::{Answer, MOST, agents, json_text, read};
@@ -55,7 +55,7 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Query(whic
         }
         Some("csv") => csv::response("events.csv", &csv(&rows, away)),
         Some(other) => {
-            return Err(Refused::bad(format!("there is no format {other:?}; there are json and csv")));
+            return Err(Refused::bad(format!("unknown format {other:?}; use json or csv")));
         }
     };
     if away {
@@ -80,7 +80,7 @@ pub(crate) async fn mark(
     let Mark { state, note } = if body.is_empty() { Mark::default() } else { read(&body)? };
     let ids = id.split(',').map(|id| id.trim().parse()).collect::<Result<Vec<u64>, _>>();
     let ids =
-        ids.map_err(|_| Refused::bad("the id of an event is a number; several have commas between them"))?;
+        ids.map_err(|_| Refused::bad("an event ID must be a number; separate several IDs with commas"))?;
     let state = Some(state.as_str()).filter(|state| !state.is_empty());
     let state = state.map(EventState::typed).transpose().map_err(Refused::bad)?;
     let user = caller.name().to_owned();
@@ -98,7 +98,7 @@ fn csv(rows: &[EventRow], away: bool) -> String {
     };
     let lines = rows.iter().map(line);
     let missing =
-        away.then(|| "# older events are missing: the history database could not be reached".to_owned());
+        away.then(|| "# older events are missing: the history database is unreachable".to_owned());
     std::iter::once("time,severity,type,agent,module,event".to_owned())
         .chain(lines)
         .chain(missing)

@@ -1,4 +1,4 @@
-//! What holds for all agents.
+//! API handlers for the general, cluster-wide settings.
 
 use super::{Answer, json_text, read, touched, wanted};
 use crate::access::Caller;
@@ -13,7 +13,7 @@ use elpis_store::{Change, GENERAL, Ordered, SetGeneral};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// All but the secret.
+/// Returns all settings except secrets, for which it reports only whether they are set.
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> Answer {
     let general = caller.store(&app)?.general().await?;
     let readable = GENERAL.iter().filter(|one| one.typed != Typed::Secret);
@@ -38,7 +38,7 @@ pub(crate) async fn order(caller: &Caller, app: &App, change: Change<()>) -> Res
     let zone = change.wanted.get("timezone").map_or("", |zone| zone.trim());
     if !zone.is_empty() && jiff::tz::TimeZone::get(zone).is_err() {
         return Err(Refused::bad(format!(
-            "timezone: there is no time zone {zone:?}; name it as Europe/Berlin or UTC"
+            "timezone: unknown time zone {zone:?}; use a name such as Europe/Berlin or UTC"
         )));
     }
     caller.order(app, &SetGeneral(change)).await

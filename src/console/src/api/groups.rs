@@ -1,4 +1,4 @@
-//! Groups of agents.
+//! API handlers for agent groups.
 
 use super::{Answer, json_text, read, touched, wanted};
 use crate::access::Caller;
@@ -23,7 +23,7 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let mut wanted = wanted(&read::<Value>(&body)?)?;
     let name =
-        wanted.remove("name").ok_or_else(|| Refused::bad("a group needs a name: {\"name\": \"Web\"}"))?;
+        wanted.remove("name").ok_or_else(|| Refused::bad("a group needs a name, such as {\"name\": \"Web\"}"))?;
     let order = AddGroup { name, wanted };
     let id = caller.order(&app, &order).await?.done;
     Ok((StatusCode::CREATED, Json(json!({ "id": id.0, "name": order.name.trim() }))).into_response())

@@ -1,4 +1,4 @@
-//! The cluster's own health: whether monitoring works, and the load of each server.
+//! API handlers for the cluster's own health: whether monitoring works, and the load of each server.
 
 use super::{Answer, json_text};
 use crate::access::Caller;
@@ -8,7 +8,7 @@ use elpis_store::{ServerKind, ServerRow};
 use serde_json::json;
 use std::sync::Arc;
 
-/// Works without the database.
+/// Returns whether monitoring works. Does not need the database.
 pub(crate) async fn show(_: Caller, State(app): State<Arc<App>>) -> Answer {
     let fault = app.health.fault();
     Ok(json_text(&json!({ "monitoring": fault.is_none(), "reason": fault })))
@@ -21,7 +21,7 @@ pub(crate) fn server_type(server: &ServerRow) -> &'static str {
     }
 }
 
-/// `up`, `stopped`, `down`, or `unknown` if the row is no longer updated.
+/// Returns `up`, `stopped`, `down`, or `unknown` if the server no longer updates its row.
 pub(crate) fn server_status(server: &ServerRow, now: i64) -> &'static str {
     match server.status {
         1 if now - server.keepalive > 60 => "unknown",

@@ -1,4 +1,4 @@
-//! The history database: where old samples go.
+//! API handlers for the history database, to which old samples and events are archived.
 
 use super::{Answer, json_text, read, touched, wanted};
 use crate::access::Caller;
@@ -22,18 +22,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Longest look at the server: a question is answered within three seconds, an order within thirty.
+/// Timeouts for inspecting the history server: the short one for reads, which must respond within 3 s, and
+/// the long one for commands, which have 30 s.
 const QUICK: Duration = Duration::from_secs(2);
 const PATIENT: Duration = Duration::from_secs(8);
 
-/// So long the first copy of a history database that the nodes run is waited for, and the pause between two looks.
+/// How long to wait for the first instance of a cluster-managed history database, and the interval between
+/// polls.
 const MAKING: Duration = Duration::from_secs(22);
 const AGAIN: Duration = Duration::from_millis(300);
 
-/// Programs of this level leave old samples to the history database.
+/// The lowest compatibility level at which nodes leave old samples for archiving instead of deleting them.
 const KNOWS: u16 = 2;
 
-/// What is there, as a page and a program show it. Times are Unix seconds, 0 = never.
+/// Returns the history settings, the retention periods, and the status as JSON for the page and the API.
+/// Times are Unix seconds; 0 means never.
 pub(crate) async fn standing(caller: &Caller, app: &App) -> Result<(History, HistoryKeep, Value), Refused> {
     let store = caller.store(app)?;
     let history = store.history_settings().await?;
@@ -49,11 +52,11 @@ pub(crate) async fn standing(caller: &Caller, app: &App) -> Result<(History, His
     };
     let is_reachable = look.reachable && look.problem.is_empty();
     let problem = match &on {
-        // What is there can be read.
+        // The archived data can still be read.
         Some(on) if is_reachable && on.short_of_room => {
             format!(
-                "it takes no more samples, as the disk of {} is nearly full; they wait in the main database until there is room, \
-                 or until it keeps old ones for fewer days",
+                "archiving is paused because the disk of {} is nearly full; samples stay in the main \
+                 database until you free up space or shorten the history retention",
                 on.primary
             )
         }
@@ -105,7 +108,8 @@ pub(crate) async fn set(
     response(&caller, &app, &done).await
 }
 
-/// What a change touched, and what the retention hold keeps afterwards.
+/// Builds the response to a change: the changed objects, and a notice about any data still under the
+/// retention hold.
 async fn response(caller: &Caller, app: &App, done: &Ordered<()>) -> Answer {
     let mut response = touched(done);
     response["notice"] = caller.store(app)?.history_settings().await?.hold_notice().into();
@@ -117,7 +121,7 @@ pub(crate) async fn release_hold(caller: Caller, State(app): State<Arc<App>>) ->
     response(&caller, &app, &done).await
 }
 
-/// What would be taken for a mistake unless it is said.
+/// Explicit confirmations for configurations that would otherwise be rejected as likely mistakes.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Meant {
     pub(crate) same_host: bool,
@@ -125,7 +129,7 @@ pub(crate) struct Meant {
     pub(crate) take_over: bool,
 }
 
-/// Looks at what is named, makes its tables, and has samples move there.
+/// Checks the configured history database, creates its tables and enables archiving.
 pub(crate) async fn name(
     caller: &Caller,
     app: &App,
@@ -134,30 +138,32 @@ pub(crate) async fn name(
 ) -> Result<Ordered<()>, Refused> {
     let store = caller.store(app)?;
     let before = store.history_settings().await?;
-    // Its own settings lie there, the others here.
+    // Retention settings are stored in the history database, all others in the main database.
     let is_there = |name: &str| HISTORY_KEEP.iter().any(|one| one.name == name);
     let (kept, wanted): (Wanted, Wanted) = wanted.clone().into_iter().partition(|(name, _)| is_there(name));
     let mut after = before.with(&wanted)?;
     if after.text_days > 0 && before.text_days == 0 && !kept.contains_key("text_keep") {
         return Err(Refused::bad(
-            "text_keep: texts are long; say for how many days the history database keeps them, 0 = for ever",
+            "text_keep: text samples are large, so specify how many days the history database retains \
+             them (0 = forever)",
         ));
     }
     if !after.is_named() {
         return Err(Refused::bad(
-            "no history database is named yet; give its address, as mysql://USER@HOST:3306/NAME, or \"here\" to have the nodes run it",
+            "no history database is configured; specify its URL as mysql://USER@HOST:3306/NAME, or \
+             \"here\" to run it on the cluster's nodes",
         ));
     }
     let is_new_here = after.is_here() && (!before.is_here() || !before.enabled || wanted.contains_key("url"));
     if (!before.enabled || events_begin(&before, &after)) && app.link.gate().lease().level < KNOWS {
         return Err(Refused::unavailable(
-            "a node runs an older program, which would delete old data before it has moved, or the master has just \
-             changed; finish the update, or try again in a minute",
+            "a node runs an older version that would delete old data before it is archived, or the \
+             master has just changed; finish the update, or try again in a minute",
         ));
     }
     let cluster = app.node.get().await?.uuid.clone();
     if cluster.is_empty() {
-        return Err(Refused::unavailable("this node does not know its cluster yet; try again in a minute"));
+        return Err(Refused::unavailable("this node has not received its cluster ID yet; try again in a minute"));
     }
     if is_new_here {
         begin_here(caller, app, &mut after).await?;
@@ -166,7 +172,7 @@ pub(crate) async fn name(
     let is_unused =
         done.is_err() && is_new_here && store.history_settings().await.is_ok_and(|stands| !stands.is_here());
     if is_unused && let Err(Refused { text, .. }) = rest_here(caller, app).await {
-        tracing::warn!(why = text, "the nodes run a history database that nobody uses");
+        tracing::warn!(why = text, "cannot stop the unused history database on the nodes");
     }
     done
 }
@@ -175,11 +181,11 @@ fn events_begin(before: &History, after: &History) -> bool {
     after.event_days > 0 && before.event_days == 0
 }
 
-/// A history database as it is to be, and as it was.
+/// A requested change to the history configuration.
 struct Wish {
     before: History,
     after: History,
-    /// Settings that lie there.
+    /// The retention settings, which are stored in the history database.
     kept: Wanted,
     cluster: String,
     meant: Meant,
@@ -198,11 +204,11 @@ async fn settle(caller: &Caller, app: &App, wish: Wish) -> Result<Ordered<()>, R
             let run = look.statements.iter().map(|one| format!("\n{one};")).collect::<String>();
             return Err(Refused::bad(look.problem + &run));
         }
-        // The cluster has chosen a node of its own.
+        // For a cluster-managed history database, the cluster has already chosen the node.
         if !meant.same_host && !after.is_here() && look.host == store.host_name().await? {
             return Err(Refused::bad(format!(
-                "it runs on {}, the machine of the main database, whose disk it is to relieve; take another machine, or say \
-                 that this is meant (--same-host)",
+                "the history database is on {}, the same host as the main database, so it would free \
+                 no disk space; use another host, or confirm with --same-host",
                 look.host
             )));
         }
@@ -212,8 +218,8 @@ async fn settle(caller: &Caller, app: &App, wish: Wish) -> Result<Ordered<()>, R
             return Err(Refused::new(
                 StatusCode::CONFLICT,
                 format!(
-                    "{} samples lie in the history database that was named before, {}; copy that database to the new server \
-                     first, or say that they may be out of sight (--anew)",
+                    "{} samples are stored in the previous history database, {}; copy that database to \
+                     the new server first, or use --start-fresh to continue without them",
                     known.numbers.rows + known.texts.rows,
                     before.url()
                 ),
@@ -221,7 +227,7 @@ async fn settle(caller: &Caller, app: &App, wish: Wish) -> Result<Ordered<()>, R
         }
         keeps = Some(look.keeps);
     } else if events_begin(&before, &after) {
-        // One that was made before events moved has no table for them.
+        // A history database created before event archiving existed has no event table.
         make_history(&after).await?;
     }
     after.enabled = true;
@@ -240,7 +246,7 @@ async fn settle(caller: &Caller, app: &App, wish: Wish) -> Result<Ordered<()>, R
         keep.suits(&after).map_err(Refused::bad)?;
     }
     if is_new {
-        // Last of all: the cluster that had it stops writing there.
+        // Claim the database last, because this stops the previous owner cluster from writing to it.
         claim_history(&after, &cluster, meant.take_over).await?;
         after.cluster = cluster;
     }
@@ -254,22 +260,23 @@ async fn settle(caller: &Caller, app: &App, wish: Wish) -> Result<Ordered<()>, R
     if is_kept_otherwise {
         keep_in_history(&order.history, keep).await.map_err(|error| {
             Refused::unavailable(format!(
-                "all is set, except for how long the history database keeps samples: {error}; then say that again"
+                "all settings were saved except the history retention: {error}; then set the retention \
+                 again"
             ))
         })?;
     }
     Ok(done)
 }
 
-/// Has the nodes run one, and waits until it takes statements.
+/// Starts the cluster-managed history database and waits until it accepts queries.
 async fn begin_here(caller: &Caller, app: &App, history: &mut History) -> Result<(), Refused> {
-    caller.cluster(app, "/v1/history/begin", &json!({}), "the nodes run a history database").await?;
+    caller.cluster(app, "/v1/history/begin", &json!({}), "start the history database on the nodes").await?;
     let (begin, mut on) = (Instant::now(), None);
     while begin.elapsed() < MAKING {
         let named = app.link.map().borrow().history.clone().filter(|named| !named.user.is_empty());
         if let Some(named) = named {
             (history.user, history.password) = (named.user, Secret::new(named.password));
-            // Its account is made a moment after the server takes statements.
+            // The account is created shortly after the server starts accepting queries.
             if named.ready && look_at_history(history, QUICK).await.reachable {
                 return Ok(());
             }
@@ -277,32 +284,32 @@ async fn begin_here(caller: &Caller, app: &App, history: &mut History) -> Result
         }
         sleep(AGAIN).await;
     }
-    // Nothing is wrong yet: on a slow machine its first copy takes longer than an order may.
+    // Not a failure: on a slow machine, creating the first instance takes longer than a request may.
     Err(Refused::new(
         StatusCode::ACCEPTED,
         format!(
-            "the history database is still being made on {}; say it again in a minute. If that does not help, the log of that \
-             node says why",
+            "the history database is still being created on {}; try again in a minute. If this \
+             persists, check that node's log",
             on.as_deref().unwrap_or("a node")
         ),
     ))
 }
 
-/// Its servers end, and their files stay.
+/// Stops the cluster-managed history database. Its files are kept.
 async fn rest_here(caller: &Caller, app: &App) -> Result<(), Refused> {
-    caller.cluster(app, "/v1/history/rest", &json!({}), "the nodes run no history database").await.map(drop)
+    caller.cluster(app, "/v1/history/rest", &json!({}), "stop the history database on the nodes").await.map(drop)
 }
 
-/// Without settings: looks at the one that is named.
+/// Tests a history database. Without settings in the body, tests the configured one.
 pub(crate) async fn test(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let wanted = if body.is_empty() { Wanted::new() } else { wanted(&read(&body)?)? };
     let store = caller.store(&app)?;
     let history = store.history_settings().await?.with(&wanted)?;
     if !history.is_named() {
-        return Err(Refused::bad("name a database to look at, as mysql://USER@HOST:3306/NAME"));
+        return Err(Refused::bad("specify the database to test, as mysql://USER@HOST:3306/NAME"));
     }
     if history.is_here() && history.user.is_empty() {
-        return Err(Refused::bad("there is nothing to look at: the nodes make theirs when you order it"));
+        return Err(Refused::bad("there is nothing to test yet: the nodes create their history database when you enable it"));
     }
     let look = look_at_history(&history, PATIENT).await;
     let mut answer = json!(look);

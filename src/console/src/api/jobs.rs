@@ -1,4 +1,4 @@
-//! What runs once in the cluster: listed, and told to run now.
+//! API handlers that list the cluster-wide jobs and run them on demand.
 
 use super::{Answer, json_text, read};
 use crate::access::Caller;
@@ -13,7 +13,8 @@ use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
-/// All jobs. The cluster's word on who has one is newer than the row's, which its worker writes.
+/// Returns all jobs. Each job's node comes from the cluster map, which is more recent than the row that the
+/// worker writes.
 pub(crate) async fn all(caller: &Caller, app: &App) -> Result<Vec<JobRow>, Refused> {
     let mut jobs = caller.store(app)?.jobs().await?;
     let map = app.link.map().borrow().clone();
@@ -48,7 +49,8 @@ struct Wish {
     no_compaction: bool,
 }
 
-/// `POST /api/v1/maintenance`: names the jobs that begin; their rows say how they end.
+/// `POST /api/v1/maintenance`: starts housekeeping and returns the names of the started jobs. The job list
+/// shows their results.
 pub(crate) async fn maintain(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let Wish { force, no_compaction } = read(&body)?;
     let asked = caller.order(&app, &RunMaintenance { compaction: !no_compaction, force }).await?;

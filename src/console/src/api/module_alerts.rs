@@ -1,4 +1,5 @@
-//! The alert rules of one module: listed, put on standby, disabled, or forced to fire.
+//! API handlers for a module's alert rules: list them, put them on standby, disable them or force them to
+//! fire.
 
 use super::{Answer, json_text, module_id, modules, read, touched};
 use crate::access::Caller;

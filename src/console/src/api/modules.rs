@@ -1,4 +1,4 @@
-//! Modules: listed, changed one by one or many at once, run, deleted.
+//! API handlers that list, change (singly or in bulk), run and delete modules.
 
 use super::time_input::{ClusterClock, TimeInput};
 use super::{Answer, MOST, OfAgent, agents, json_text, module_id, objects, read, touched, wanted};
@@ -20,9 +20,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Limits are tried on the values of so many seconds.
+/// Length of the history on which thresholds are previewed, in seconds.
 const DAY_S: i64 = 86_400;
-/// Values that they are tried on.
+/// Maximum number of samples in a threshold preview.
 const VALUES: u32 = 50_000;
 
 pub(crate) async fn list(
@@ -55,7 +55,7 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): 
 
 pub(crate) async fn by_id(store: &Store, id: ModuleId) -> Result<ModuleRow, Refused> {
     let row = store.module(id).await?;
-    row.ok_or_else(|| Refused::missing(format!("there is no module {id}; `elpis module list` shows all")))
+    row.ok_or_else(|| Refused::missing(format!("module {id} not found; `elpis module list` shows all modules")))
 }
 
 #[derive(Default, Deserialize)]
@@ -66,10 +66,11 @@ pub(crate) struct Part {
     limit: Option<u32>,
 }
 
-/// Says that the history database could not be reached: older values, or events, may be missing.
+/// Response header that is set if the history database was unreachable, so older samples or events may be
+/// missing.
 pub(super) const HISTORY_AWAY: HeaderName = HeaderName::from_static("x-history-away");
 
-/// Stored values, the newest first.
+/// Returns a module's stored samples, newest first.
 pub(crate) async fn history(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -97,13 +98,13 @@ pub(crate) async fn history(
         answer.headers_mut().insert("x-time-range", summary);
     }
     if away {
-        // The list itself stays as programs know it.
+        // Use a header so that the body stays the plain list that API clients expect.
         answer.headers_mut().insert(HISTORY_AWAY, HeaderValue::from_static("true"));
     }
     Ok(answer)
 }
 
-/// What other limits would have made of the last day.
+/// Evaluates the last day's samples with other thresholds.
 pub(crate) async fn would_be(
     store: &Store,
     row: &ModuleRow,
@@ -116,15 +117,15 @@ pub(crate) async fn would_be(
     let agent = agent.map(|row| row.agent).unwrap_or_default();
     let read = store.samples(&module, now - DAY_S, now, VALUES).await?;
     if read.cut && module.is_text() {
-        return Err(Refused::bad("the module stored too much text in the last day to try thresholds on it"));
+        return Err(Refused::bad("the module stored too much text in the last day to preview thresholds"));
     }
-    // What held when the day began is its first value.
+    // The value in effect at the start of the day is the first sample.
     let before = read.before.map(|(_, value)| (now - DAY_S, value));
     let samples: Vec<_> = before.into_iter().chain(read.rows).collect();
     Ok(tried(&agent, &module, &samples, now))
 }
 
-/// `GET /api/v1/modules/7/try?critical=90..`: changes nothing.
+/// `GET /api/v1/modules/7/try?critical=90..`: previews thresholds without changing anything.
 pub(crate) async fn try_limits(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -136,7 +137,7 @@ pub(crate) async fn try_limits(
     Ok(Json(would_be(&store, &row, &settings, app.now()).await?).into_response())
 }
 
-/// Changes settings of one module.
+/// Changes the settings of one module.
 pub(crate) async fn set(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -147,7 +148,7 @@ pub(crate) async fn set(
     Ok(Json(touched(&caller.order(&app, &SetModules(vec![change])).await?)).into_response())
 }
 
-/// Settings for all modules that are named, or found by their names.
+/// A request to change several modules, selected by ID or by name pattern.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Many {
@@ -171,7 +172,7 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
     let ids: Vec<ModuleId> = match many.ids.as_slice() {
         [] if let Some(id) = one => vec![id],
         [] if many.name.is_empty() && many.agent.is_empty() => {
-            return Err(Refused::bad("which modules? Say their name, their agent, or * for all"));
+            return Err(Refused::bad("no modules selected; specify a module name, an agent, or * for all"));
         }
         [] => {
             let kind = many.checks.then_some(ServerKind::Network);
@@ -184,7 +185,7 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
         let what = if many.checks { "check" } else { "module" };
         let of = if many.agent.is_empty() { String::new() } else { format!(" of {}", many.agent) };
         return Err(Refused::missing(format!(
-            "no {what}{of} is named {}; `elpis {what} list` shows all",
+            "no {what}{of} matches {}; use `elpis {what} list` to see all of them",
             many.name
         )));
     }

@@ -1,4 +1,4 @@
-//! What is broken now: listed, acknowledged, handed back.
+//! API handlers that list, acknowledge and unacknowledge current problems.
 
 use super::{Answer, json_text, module_id, read};
 use crate::access::Caller;
@@ -16,12 +16,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The most problems of one response, and the default.
+/// The maximum and default number of problems in one response.
 const MAX_LIMIT: u32 = 10_000;
-/// The longest snooze: ten years.
+/// Maximum snooze duration, in seconds: ten years.
 const MAX_SNOOZE_S: u32 = 3650 * 86_400;
 
-/// Of the cluster's local time to UTC, in seconds: downtimes are planned in it.
+/// Returns the UTC offset of the cluster's time zone, in seconds. Downtimes are scheduled in that time zone.
 pub(crate) async fn local_offset_s(store: &Store, now: i64) -> Result<i64, StoreError> {
     Ok(elpis_store::local_offset_s(&store.general().await?.rules, now))
 }
@@ -58,7 +58,8 @@ pub(crate) struct Paging {
     offset: Option<u32>,
 }
 
-/// The header `X-Total-Count` has the number of all problems, and `Link` the next page if there is one.
+/// Lists the problems. The `X-Total-Count` header holds the total number, and `Link` points to the next page
+/// if there is one.
 pub(crate) async fn list(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -86,14 +87,15 @@ pub(crate) async fn list(
 #[serde(deny_unknown_fields, default)]
 struct Ack {
     note: String,
-    /// A time; empty or 0 = until it is resolved.
+    /// End of the acknowledgement; empty or 0 means until the problem is resolved.
     until: TimeInput,
-    /// In place of it: `2 h` from now.
+    /// Alternative to `until`: a duration from now, such as `2 h`.
     #[serde(rename = "for")]
     length: TimeInput,
 }
 
-/// The Unix time at which an acknowledgement ends, by its `length` or else by `until`; 0 = when the problem is resolved.
+/// Returns the Unix time at which an acknowledgement ends, from `length` or else from `until`; 0 means when
+/// the problem is resolved.
 pub(crate) fn snooze_end(
     clock: &ClusterClock,
     length: &TimeInput,

@@ -1,4 +1,4 @@
-//! What a restore has paused: shown, and resumed.
+//! API handlers that show and resume the activities paused by a restore.
 
 use super::{Answer, json_text, read, touched};
 use crate::access::Caller;

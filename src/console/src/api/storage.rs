@@ -1,4 +1,4 @@
-//! What the database takes, how quickly it grows, and how long the disks will do.
+//! The database's size and growth rate, and the time until the disks are full.
 
 use super::{Answer, json_text};
 use crate::access::Caller;
@@ -13,18 +13,18 @@ pub(crate) struct Storage {
     pub(crate) facts: DatabaseFacts,
     pub(crate) samples: SampleSizes,
     pub(crate) keep: KeepDays,
-    /// Old samples leave by moving to a history database.
+    /// Whether old samples are archived to a history database.
     pub(crate) moves: bool,
-    /// Unix time of the oldest numeric samples that retention may delete; `None` = it deletes none.
+    /// Unix time of the oldest numeric samples that retention may delete; `None` if it deletes none.
     retention_start: Option<i64>,
     pub(crate) disks: Vec<Disk>,
 }
 
-/// A node's disk with a copy of the database.
+/// The disk of a node that holds a database replica.
 pub(crate) struct Disk {
     pub(crate) node: String,
     pub(crate) free_bytes: u64,
-    /// `None` = not known yet, or it will do for ever.
+    /// Days until the disk is full; `None` if not known yet or if it will never fill up.
     pub(crate) days_left: Option<i64>,
 }
 
@@ -39,7 +39,7 @@ impl Storage {
             false => retention_start.map_or(0, |_| keep.samples),
         };
         let now = app.now();
-        // Where the node agent does not answer, the rest is worth showing.
+        // If the node daemon does not respond, still show everything but the disks.
         let nodes = app.node.get().await.as_ref().map(|status| status.nodes.clone()).unwrap_or_default();
         let disk = |node: crate::status::Node| {
             let free_bytes = node.disk?.free_bytes;
@@ -49,7 +49,7 @@ impl Storage {
         Ok(Storage { facts, samples, keep, moves: history.enabled, retention_start, disks })
     }
 
-    /// The end of the month that the purge deletes next, and when it does; Unix seconds.
+    /// Returns the end of the month that will be purged next and the time of that purge, in Unix seconds.
     pub(crate) fn next_purge(&self) -> Option<(i64, i64)> {
         let (first, months) = (self.retention_start?, &self.samples.months);
         let starts = std::iter::once(i64::MIN).chain(months.iter().map(|month| month.until));

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// A duration or a time as it was sent; empty = it was left out.
+/// An unparsed duration or time; empty if it was omitted.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) struct TimeInput(pub(crate) String);
@@ -40,7 +40,7 @@ impl TimeInput {
         Some(self.0.trim()).filter(|text| !text.is_empty())
     }
 
-    /// Parses it as a duration. An error starts with the name of the `field`.
+    /// Parses the input as a duration. Error messages start with the name of the `field`.
     pub(crate) fn duration(
         &self,
         field: &str,
@@ -52,7 +52,7 @@ impl TimeInput {
     }
 }
 
-/// The cluster's time and time zone, which give relative and zoneless times their meaning.
+/// The cluster's current time and time zone, used to interpret relative times and times without a zone.
 pub(crate) struct ClusterClock {
     pub(crate) now: i64,
     pub(crate) zone: TimeZone,
@@ -63,7 +63,7 @@ impl ClusterClock {
         Ok(ClusterClock { now, zone: store.time_zone().await? })
     }
 
-    /// Parses a time into Unix seconds. An error starts with the name of the `field`.
+    /// Parses a time into Unix seconds. Error messages start with the name of the `field`.
     pub(crate) fn parse(
         &self,
         field: &str,
@@ -74,7 +74,7 @@ impl ClusterClock {
         parsed.map_err(|why| Refused::bad(format!("{field}: {why}")))
     }
 
-    /// Parses the ends of a range of stored data into Unix seconds.
+    /// Parses the start and end of a range of stored data into Unix seconds.
     pub(crate) fn parse_range(
         &self,
         from: &TimeInput,
@@ -91,7 +91,7 @@ impl ClusterClock {
         Ok((start, end))
     }
 
-    /// A range with optional ends in words; empty = it has neither.
+    /// Formats a range whose start and end are optional; returns an empty string if it has neither.
     pub(crate) fn format_range(&self, range: (Option<i64>, Option<i64>)) -> String {
         match range {
             (Some(from), Some(to)) => format_time_range(from, to, self.now, &self.zone),
@@ -114,7 +114,7 @@ pub(crate) struct RangeQuery {
     to: TimeInput,
 }
 
-/// `GET /api/v1/time?from=yesterday&to=2h`: how the cluster understands a time range.
+/// `GET /api/v1/time?from=yesterday&to=2h`: returns how the cluster interprets a time range.
 pub(crate) async fn resolve(
     caller: Caller,
     State(app): State<Arc<App>>,

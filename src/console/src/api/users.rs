@@ -1,4 +1,4 @@
-//! People who may sign in.
+//! API handlers for console users.
 
 use super::{Answer, json_text, read};
 use crate::access::Caller;
@@ -22,23 +22,23 @@ use std::sync::Arc;
 
 pub(crate) const ROLES: Typed = Typed::Choice(&["reader", "admin"]);
 
-/// What a new user is made from.
+/// Returns the parameters of the `user add` operation.
 pub(crate) fn fields() -> Vec<Field> {
     let field = |name, typed, required, help| Field { name, help, place: Place::Body, typed, required };
     vec![
-        field("name", Typed::Text, true, "Name to sign in with"),
+        field("name", Typed::Text, true, "User name"),
         field(
             "role",
             ROLES,
             false,
-            "reader = may look at everything, admin = may change it; without: reader",
+            "reader = read-only viewer (default), admin = full access",
         ),
-        field("full_name", Typed::Text, false, "Name that is shown"),
+        field("full_name", Typed::Text, false, "Display name"),
         field(
             "password",
             Typed::Secret,
             false,
-            "First password; without, one is made, and must be changed at the first sign-in",
+            "Initial password. If omitted, one is generated and must be changed at the first sign-in",
         ),
     ]
 }
@@ -67,11 +67,11 @@ pub(crate) struct New {
 
 fn role_in(word: &str) -> Result<bool, Refused> {
     let role = Role::from_word(word);
-    let role = role.ok_or_else(|| Refused::bad(format!("{word:?} is neither reader nor admin")))?;
+    let role = role.ok_or_else(|| Refused::bad(format!("unknown role {word:?}; use reader or admin")))?;
     Ok(role == Role::Admin)
 }
 
-/// Adds a user; gives back the password that was made, which is shown this once.
+/// Adds a user. Returns the password if it was generated; it is shown only this once.
 pub(crate) async fn add_one(caller: &Caller, app: &App, new: New) -> Result<Option<String>, Refused> {
     let is_admin = role_in(new.role.as_deref().unwrap_or("reader"))?;
     let (password, origin) = made_or_given(new.password, &new.name)?;
@@ -114,7 +114,7 @@ pub(crate) async fn set(
 pub(crate) async fn set_role(caller: &Caller, app: &App, name: &str, role: &str) -> Result<(), Refused> {
     let order = SetUser { name: name.to_owned(), is_admin: role_in(role)? };
     caller.order(app, &order).await?;
-    // A role that was remembered here is over at once.
+    // Evict the user's cached sessions so that the new role applies immediately on this node.
     app.sessions.forget_all_but(name, None);
     Ok(())
 }

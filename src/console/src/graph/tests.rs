@@ -38,7 +38,7 @@ fn a_step_lies_where_its_sample_does() {
     let mut one = line("", vec![flat(900, 1800, 0.0), flat(1800, 3600, 100.0)]);
     one.last = Some(0.0);
     let svg = picture(&[one], &[]).draw().into_string();
-    // From a quarter to the middle at the bottom, then up, and down at the very end.
+    // Low from one quarter to the middle, then high, and low again at the very end.
     let curve = svg.split("class=\"curve \" points=\"").nth(1).unwrap().split('"').next().unwrap();
     let ends: Vec<&str> = curve.split(' ').map(|point| point.split(',').next().unwrap()).collect();
     assert_eq!(ends, ["250", "500", "500", "1000", "1000"]);
@@ -52,7 +52,7 @@ fn a_file_stands_on_its_own() {
     let file = picture(&lines, &marks).file(&[("with-1".into(), "x < y".into())]);
     assert!(file.starts_with("<svg xmlns=\"http://www.w3.org/2000/svg\""));
     for part in ["a &amp; b &lt;script&gt;", "x &lt; y", ".with-1", "<title>", ALERT] {
-        assert!(file.contains(part), "no {part} in {file}");
+        assert!(file.contains(part), "{part} not found in {file}");
     }
     assert!(!file.chars().any(char::is_control));
 }

@@ -1,4 +1,4 @@
-//! The operations as an OpenAPI document.
+//! Generates the OpenAPI document from the operations table.
 
 use super::{Field, OPERATIONS, Place};
 use elpis_monitor::Right;
@@ -29,7 +29,7 @@ fn object(fields: &[&Field]) -> Value {
     object
 }
 
-/// The whole document.
+/// Returns the OpenAPI document.
 pub(crate) fn document() -> Value {
     let mut paths: Map<String, Value> = Map::new();
     for one in OPERATIONS.iter().filter(|one| !one.local) {
@@ -47,7 +47,7 @@ pub(crate) fn document() -> Value {
             "tags": [one.name.split(' ').next().unwrap_or_default()],
             "parameters": parameters,
             "responses": {
-                "2XX": { "description": "Done", "content": { "application/json": { "schema": {} } } },
+                "2XX": { "description": "Success", "content": { "application/json": { "schema": {} } } },
                 "default": { "$ref": "#/components/responses/Refused" },
             },
         });
@@ -70,8 +70,9 @@ pub(crate) fn document() -> Value {
         "info": {
             "title": "Elpis",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Sign in with POST /sign-in (name, password); the answer sets a cookie. What changes something also needs \
-                the header X-CSRF-Token with the text that GET /api/v1/session gives.",
+            "description": "Sign in with POST /sign-in (name, password); the response sets a session cookie. Requests \
+             that make changes also need the X-CSRF-Token header with the token from GET \
+             /api/v1/session.",
         },
         "paths": paths,
         "security": [{ "session": [] }],
@@ -81,7 +82,7 @@ pub(crate) fn document() -> Value {
                 "csrf": { "type": "apiKey", "in": "header", "name": "X-CSRF-Token" },
             },
             "responses": { "Refused": {
-                "description": "Not done: what happened, why, and what to do",
+                "description": "Error. The message says what happened, why, and what to do",
                 "content": { "application/json": { "schema": {
                     "type": "object",
                     "properties": { "version": { "type": "integer" }, "error": { "type": "string" } },
