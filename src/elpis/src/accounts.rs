@@ -1,10 +1,12 @@
-//! Puts the node agent, which decides on database accounts, and the store, which has the SQL for them, together.
+//! Connects the node daemon, which decides which database accounts exist, to the store, which has the SQL to
+//! manage them.
 
 use elpis_cluster::agent::accounts::{self, Admin, Maker, Order};
 use elpis_node_api::Role;
 use elpis_store::{AccessRole, Account, Endpoint, Secret, complete_access, provide_access};
 
-/// What the node agent carries its orders out with.
+/// Returns the callback with which the node daemon migrates the schema and creates, updates and drops
+/// database accounts.
 pub(crate) fn maker() -> Maker {
     Maker::new(|order| async move {
         let Order { url, user, password, migrate, make, drop, standing } = order;
@@ -12,7 +14,7 @@ pub(crate) fn maker() -> Maker {
         if migrate {
             let done = elpis_store::migrate(&admin).await.map_err(|error| error.to_string())?;
             if done.from != Some(done.to) {
-                tracing::info!(from = done.from, to = done.to, "the schema was brought up to date");
+                tracing::info!(from = done.from, to = done.to, "migrated the database schema");
             }
         }
         if !standing.is_empty() {
@@ -30,7 +32,7 @@ fn accounts(named: Vec<accounts::Account>) -> Vec<Account> {
     named.into_iter().filter_map(account).collect()
 }
 
-/// How many agents the database has that this account administers.
+/// Returns the number of agents in the database that `admin` administers.
 pub(crate) async fn agents(admin: Admin) -> Result<u64, String> {
     let Admin { url, user, password } = admin;
     let admin = Endpoint { epoch: 0, url, user, password: Secret::new(password.0) };

@@ -1,6 +1,8 @@
-//! `elpis support-bundle`: one file with what somebody needs who was not there, and with no secret in it.
+//! `elpis support-bundle`: collects diagnostics for remote troubleshooting into one file that contains no
+//! secrets.
 //!
-//! It is made also when nodes, the database or the whole cluster are down: what does not answer is named in it.
+//! The bundle is also created when nodes, the database or the whole cluster are down. It then lists what
+//! could not be collected.
 
 mod archive;
 mod machine;
@@ -18,21 +20,21 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 
 const ABOUT: &str = "\
-Support bundle of Elpis. Nothing in it is a password, a key or a token of the cluster: files that hold such are left out,
-and where one of them turns up in a log it is replaced by [removed]. Names of machines, nodes and agents, addresses and
-sizes are in it: look through it before you give it away.
+Elpis support bundle. It contains none of the cluster's passwords, keys or tokens: files that hold them are omitted,
+and any that appear in a log are replaced with [removed]. It does contain host, node and agent names, IP addresses
+and sizes, so review it before you share it.
 
-machine/   kernel, processor, memory, disks, clock sources of this machine
-cluster/   the run ledger; settings of a development cluster and its database server
-nodes/     each node of this machine: status, metrics, log levels, database facts, processes, counts of its spool, logs
+machine/   kernel, CPU, memory, disks and clock sources of this machine
+cluster/   run history; configuration of a development cluster and its database server
+nodes/     each local node: status, metrics, log levels, database diagnostics, processes, spool statistics, logs
 ";
 
-/// Makes the file and says what is in it.
+/// Creates the bundle and prints its contents.
 pub(crate) async fn make(scope: &Scope, options: &SupportBundle) -> Result<()> {
     let (cluster, absent) = match Cluster::find(scope) {
         Ok(cluster) => (Some(cluster), None),
         Err(error) if scope.dir.is_some() => return Err(error),
-        Err(error) => (None, Some(format!("the cluster: {error:#}"))),
+        Err(error) => (None, Some(format!("cluster information: {error:#}"))),
     };
     let now = Timestamp::now();
     let name = format!("elpis-support-{}", now.strftime("%Y%m%dT%H%M%SZ"));
@@ -79,11 +81,11 @@ fn as_text(out: &Path, done: &Done) -> String {
         done.files.iter().map(|(name, bytes)| vec![bytes.to_string(), output::safe(name)]).collect();
     let mut text = output::table(&["bytes", "file"], &rows, "nothing");
     for what in &done.missing {
-        text.push_str(&format!("not in it: {}\n", output::safe(what)));
+        text.push_str(&format!("not included: {}\n", output::safe(what)));
     }
     text.push_str(&format!(
-        "\n{} ({} bytes, {} files) is written. It holds no passwords, keys or tokens; names and addresses it does: \
-         look through it before you give it away.\n",
+        "\nCreated {} ({} bytes, {} files). It contains no passwords, keys or tokens, but it does \
+         contain names and addresses, so review it before you share it.\n",
         out.display(),
         done.bytes,
         done.files.len()

@@ -1,26 +1,26 @@
-//! This machine's network cards and their addresses.
+//! This machine's network interfaces and their IP addresses.
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Of cards that are up and have a link, by name.
+/// Returns the interface name and IP address of each non-loopback interface that is up and has a link.
 pub(crate) fn all() -> std::io::Result<Vec<(String, IpAddr)>> {
     Ok(with_names()?.into_iter().map(|(card, ip)| (card, ip.into())).collect())
 }
 
-/// IPv4 alone.
+/// Returns the IPv4 addresses of those interfaces, without their names.
 pub(crate) fn addresses() -> Vec<Ipv4Addr> {
     with_names().unwrap_or_default().into_iter().map(|(_, ip)| ip).collect()
 }
 
-/// The first wired card by name.
+/// Returns the name of the first wired interface in alphabetical order.
 pub(crate) fn first_wired() -> Option<String> {
     let cards = getifaddrs().ok()?.map(|card| card.interface_name);
     cards.filter(|name| is_wired(name)).min()
 }
 
-/// The first address of the first wired card that has one; without, of any card.
+/// Returns the first address of the first wired interface that has one, falling back to any other interface.
 pub(crate) fn main_address() -> Option<Ipv4Addr> {
     let mut all = with_names().unwrap_or_default();
     all.sort_by_key(|(card, _)| (!is_wired(card), card.clone()));

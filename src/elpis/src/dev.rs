@@ -1,4 +1,4 @@
-//! The development cluster: real processes of several nodes with one private MariaDB, all in one folder.
+//! The development cluster: the real processes of several nodes and a private MariaDB, all in one directory.
 
 pub(crate) mod control;
 mod demo;
@@ -32,7 +32,7 @@ pub(crate) fn main(scope: &Scope, order: Dev) -> ExitCode {
     })
 }
 
-/// The folder that a command means.
+/// Returns the cluster directory selected by `--dir`, or the default.
 fn folder(scope: &Scope) -> &Path {
     scope.dir.as_deref().unwrap_or_else(|| Path::new(HERE))
 }
@@ -51,7 +51,7 @@ fn run(scope: &Scope, order: Dev) -> Result<()> {
         Dev::Status => show::status(&Layout::open(dir)?, scope.json),
         Dev::Env => show::env(&Layout::open(dir)?),
         Dev::Feed(options) => crate::run::small_runtime()?.block_on(feed::run(&Layout::open(dir)?, &options)),
-        Dev::Demo(_) => Ok(()), // done above: it has exit codes of its own
+        Dev::Demo(_) => Ok(()), // handled in `main`, because it has its own exit codes
         Dev::Supervise => {
             crate::log::to_stderr();
             let layout = Layout::open(dir)?;
@@ -60,7 +60,7 @@ fn run(scope: &Scope, order: Dev) -> Result<()> {
     }
 }
 
-/// The last lines of a log, for an error message.
+/// Returns the last lines of a log, for use in an error message.
 pub(crate) fn tail(log: &Path, lines: usize) -> String {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = std::fs::File::open(log)?;

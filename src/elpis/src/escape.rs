@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Control characters, bidirectional formatting characters, and the Unicode line and paragraph separators.
+/// Returns whether `c` is a control character, a bidirectional formatting character, or a Unicode line or
+/// paragraph separator.
 pub(crate) fn is_unsafe(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// For text that must stay on one line.
+/// Escapes text that must stay on one line.
 pub(crate) fn single_line(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
@@ -18,7 +19,8 @@ pub(crate) fn single_line(text: &str) -> String {
     escaped
 }
 
-/// For finished output: line feeds and tabs stay. The escapes are also valid in JSON and in double-quoted YAML.
+/// Escapes formatted output, keeping line feeds and tabs. The escapes are also valid in JSON and in
+/// double-quoted YAML.
 pub(crate) fn multi_line(text: &str) -> Cow<'_, str> {
     let needs_escape = |c: char| is_unsafe(c) && !matches!(c, '\n' | '\t');
     if !text.contains(needs_escape) {

@@ -1,4 +1,5 @@
-//! Finds the cluster that a command means, and asks its nodes through their local sockets.
+//! Locates the cluster that a command applies to, and sends requests to its nodes through their local
+//! sockets.
 
 use crate::cli::Scope;
 use crate::dev::layout::Layout;
@@ -9,64 +10,67 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Sockets of the node of this machine.
+/// Directory with the sockets of the node installed on this machine.
 const SYSTEM: &str = "/run/elpis";
-/// For users who may look at everything and change nothing.
+/// API socket for users with read-only access.
 const READERS: &str = "/run/elpis-read/api.sock";
-/// Development cluster of the working folder.
+/// Default directory of a development cluster, relative to the working directory.
 pub(crate) const HERE: &str = ".elpis-dev";
-/// Time for a question; then the next node is asked.
+/// Timeout for a read request, after which the next node is tried.
 const QUESTION: Duration = Duration::from_secs(3);
-/// Time for an order: it may wait for a Raft commit or a database transaction.
+/// Timeout for a write request, which may wait for a Raft commit or a database transaction.
 const ORDER: Duration = Duration::from_secs(35);
-/// Time to apply a configuration file: a large one takes many transactions.
+/// Timeout for applying a configuration file. A large one takes many transactions.
 const APPLY_CONFIG: Duration = Duration::from_secs(600);
-/// How long an order waits for a master: an election takes a second or two, on a loaded machine more.
+/// How long a write request waits for a master. An election takes a second or two, or longer on a loaded
+/// machine.
 const ELECTION: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Which socket of a node.
+/// The socket of a node that a request is sent to.
 #[derive(Clone, Copy)]
 enum Door {
     Node,
     Api,
 }
 
-/// What came of asking every node once.
+/// Outcome of trying every node once.
 enum Asked {
     Answer(Value),
-    /// Nothing was done; somebody answered that it cannot be done at the moment: an election goes on.
+    /// The request had no effect, and a node reported that it is temporarily unavailable, as during an
+    /// election.
     NotNow(String),
     Nobody(String),
 }
 
-/// A node of this machine and how it is reached.
+/// A node on this machine, with its socket paths.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) name: String,
     pub(crate) node_socket: PathBuf,
     pub(crate) api_socket: PathBuf,
-    /// Its data folder, where that is known.
+    /// The node's data directory, if known.
     pub(crate) folder: Option<PathBuf>,
 }
 
-/// A cluster, and which of its nodes to ask.
+/// Client for a cluster, optionally restricted to one of its nodes.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    /// Folder of a development cluster; `None` = the node of this machine.
+    /// Layout of the development cluster, or `None` for the node installed on this machine.
     dev: Option<Layout>,
     on: Option<String>,
-    /// Through the readers' socket, which refuses every change.
+    /// Whether requests use the read-only socket, which rejects all changes.
     read_only: bool,
 }
 
-/// Whether a file lies where this user may not look.
+/// Returns whether the current user lacks permission to access `path`.
 fn is_closed(path: &Path) -> bool {
     path.try_exists().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
 }
 
 impl Cluster {
-    /// By `--dir` or ELPIS_DEV_DIR; else the node of this machine; else the working folder's development cluster.
+    /// Locates the cluster, in this order: `--dir` or `ELPIS_DEV_DIR`, the node installed on this machine,
+    /// the development cluster in the working directory.
     pub(crate) fn find(scope: &Scope) -> Result<Cluster> {
         let dev = match &scope.dir {
             Some(dir) => Some(Layout::open(dir)?),
@@ -75,13 +79,13 @@ impl Cluster {
             None if Path::new(HERE).join("ports.json").exists() => Some(Layout::open(Path::new(HERE))?),
             None if is_closed(&Path::new(SYSTEM).join("node.sock")) => {
                 bail!(
-                    "this user may not speak to the node of this machine: give the command as root (sudo); members of \
-                     the group elpis-readers may look at everything"
+                    "permission denied for the node on this machine: run the command as root (sudo), \
+                     or join the elpis-readers group for read-only access"
                 )
             }
             None => bail!(
-                "no cluster found: no node runs on this machine ({SYSTEM}/node.sock is not there); for a development \
-                 cluster name its folder with --dir or ELPIS_DEV_DIR"
+                "no cluster found: no node is running on this machine ({SYSTEM}/node.sock does not \
+                 exist); for a development cluster, specify its directory with --dir or ELPIS_DEV_DIR"
             ),
         };
         if let (Some(on), Some(layout)) = (&scope.on, &dev) {
@@ -89,56 +93,59 @@ impl Cluster {
             let names: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
             ensure!(
                 names.contains(&on.as_str()),
-                "there is no node {on} in {}: it has {}",
+                "node {on} does not exist in {}; available nodes: {}",
                 layout.dir.display(),
                 names.join(", ")
             );
         }
         ensure!(
             scope.on.is_none() || dev.is_some(),
-            "--on chooses a node of a development cluster: add --dir"
+            "--on selects a node of a development cluster; add --dir"
         );
         let is_reader = dev.is_none() && is_closed(&Path::new(SYSTEM).join("node.sock"));
         Ok(Cluster { dev, on: scope.on.clone(), read_only: scope.read_only || is_reader })
     }
 
-    /// The node of this machine, whether it runs yet or not.
+    /// Returns a client for the node installed on this machine, which need not be running yet.
     pub(crate) fn of_machine() -> Cluster {
         Cluster { dev: None, on: None, read_only: false }
     }
 
-    /// A cluster in a folder that is known to be there.
+    /// Returns a client for a development cluster that is known to exist.
     pub(crate) fn of(layout: Layout, on: Option<String>) -> Cluster {
         Cluster { dev: Some(layout), on, read_only: false }
     }
 
-    /// One node of it alone.
+    /// Restricts the client to one node.
     pub(crate) fn only(self, node: &str) -> Cluster {
         let on = self.dev.is_some().then(|| node.to_owned());
         Cluster { on, ..self }
     }
 
-    /// The node that the system runs here, not a development cluster.
+    /// Returns whether this client is for the node installed on this machine rather than a development
+    /// cluster.
     pub(crate) fn is_of_machine(&self) -> bool {
         self.dev.is_none()
     }
 
-    /// True when an order has to name its node: a development cluster has several on this machine.
+    /// Returns whether a node-specific command still needs `--on`, because a development cluster has several
+    /// nodes on this machine.
     pub(crate) fn is_ambiguous(&self) -> bool {
         self.dev.is_some() && self.on.is_none()
     }
 
-    /// Asks the first node agent that answers.
+    /// Sends a request to the first node daemon that responds.
     pub(crate) async fn node(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
         self.ask(Door::Node, method, path, body).await
     }
 
-    /// Asks the API of the first node that answers.
+    /// Sends a request to the API of the first node that responds.
     pub(crate) async fn api(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
         self.ask(Door::Api, method, path, body).await
     }
 
-    /// An order waits while the nodes answer that there is no master; a question is answered as things are.
+    /// Sends a request. Write requests are retried while the nodes report that there is no master, but read
+    /// requests are not.
     async fn ask(&self, door: Door, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
         let begin = Instant::now();
         loop {
@@ -153,21 +160,21 @@ impl Cluster {
             match (&self.dev, door) {
                 (Some(layout), _) => {
                     bail!(
-                        "no node answers ({failures}); see `elpis dev status --dir {}`",
+                        "no node is responding ({failures}); see `elpis dev status --dir {}`",
                         layout.dir.display()
                     )
                 }
                 (None, Door::Node) => {
-                    bail!("the node agent does not answer ({failures}); see `systemctl status elpis-node`")
+                    bail!("the node daemon is not responding ({failures}); see `systemctl status elpis-node`")
                 }
                 (None, Door::Api) => {
-                    bail!("the console does not answer ({failures}); see `systemctl status elpis-console`")
+                    bail!("the console is not responding ({failures}); see `systemctl status elpis-console`")
                 }
             }
         }
     }
 
-    /// Asks one node after the other.
+    /// Tries each node in turn until one responds.
     async fn ask_each(&self, door: Door, method: &Method, path: &str, body: Option<&Value>) -> Result<Asked> {
         let mut failures = Vec::new();
         let mut not_now = false;
@@ -191,11 +198,12 @@ impl Cluster {
                 Ok(Err(LinkError::Refused { error, .. } | LinkError::Superseded(error))) => bail!("{error}"),
                 Ok(Err(e)) if *method == Method::GET => e.to_string(),
                 Ok(Err(e)) => {
-                    bail!("{name}: {e}; look whether the order was carried out before you repeat it")
+                    bail!("{name}: {e}; check whether the command took effect before you repeat it")
                 }
-                Err(_) if *method == Method::GET => format!("no answer within {} s", limit.as_secs()),
+                Err(_) if *method == Method::GET => format!("no response within {} s", limit.as_secs()),
                 Err(_) => bail!(
-                    "{name} did not answer within {} s; look whether the order was carried out before you repeat it",
+                    "{name} did not respond within {} s; check whether the command took effect before \
+                     you repeat it",
                     limit.as_secs()
                 ),
             };
@@ -205,12 +213,12 @@ impl Cluster {
         Ok(if not_now { Asked::NotNow(failures) } else { Asked::Nobody(failures) })
     }
 
-    /// Folder of the development cluster, if it is one.
+    /// Returns the layout if this is a development cluster.
     pub(crate) fn layout(&self) -> Option<&Layout> {
         self.dev.as_ref()
     }
 
-    /// The nodes of this machine, whether they answer or not.
+    /// Returns the nodes on this machine, whether or not they are running.
     pub(crate) fn places(&self) -> Result<Vec<Place>> {
         let Some(layout) = &self.dev else {
             let socket = |name: &str| Path::new(SYSTEM).join(name);
@@ -239,7 +247,7 @@ impl Cluster {
             Some(node) => vec![node.clone()],
             None => layout
                 .ports()
-                .context("the development cluster is not whole")?
+                .context("the development cluster's directory is incomplete")?
                 .nodes
                 .into_iter()
                 .map(|n| n.name)
@@ -252,7 +260,7 @@ impl Cluster {
                 Door::Node => ("node", layout.node_socket(&name)),
                 Door::Api => ("console", layout.api_socket(&name)),
             };
-            // A paused process takes the connection and never answers.
+            // A paused process accepts the connection but never responds.
             let found = process::find(&layout.pid_file(&name, process), &layout.node(&name));
             if self.on.is_some() || !matches!(found, Some(p) if p.condition == Condition::Paused) {
                 sockets.push((name, socket));

@@ -1,4 +1,4 @@
-//! The log of a process: lines on standard error, more or fewer of them while an operator wants that.
+//! Logging to standard error, with a log level that an operator can override temporarily.
 
 use crate::escape;
 use elpis_node_api::log::{LogOrder, wanted};
@@ -14,21 +14,25 @@ use tracing_subscriber::reload::{self, Handle};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt};
 
-/// Without ELPIS_LOG. openraft warns of every heartbeat that does not arrive, 20 lines a second and lost node for as
-/// long as that lasts; that a node is lost, and since when, the master notes once as a failover. The SNMP library calls
-/// every silent target an error: the check's own result says that. sqlx warns of a slow statement with all its text,
-/// which is up to 50 KB for a batch, just when the disk is busy.
+/// Filter used if `ELPIS_LOG` is not set. It silences three libraries:
+///
+/// - openraft warns about every missed heartbeat, which is 20 lines per second for each failed node. The
+///   master already records the failure and its time once, as a failover.
+/// - The SNMP library logs an error for every unresponsive target, which the check's result already reports.
+/// - sqlx logs the full text of slow statements, up to 50 KB for a batch, just when the disk is busy.
 const USUAL: &str = "info,openraft=warn,openraft::core::heartbeat=error,async_snmp=off,sqlx::query=error";
-/// An order that stands longer is looked at again: the timer does not count the time that the machine sleeps.
+/// Maximum time between checks of an override's expiry, because the timer does not advance while the machine
+/// is suspended.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// The filter of this process's log.
+/// Handle for changing this process's log filter.
 pub(crate) struct Log {
     start: String,
     filter: Handle<EnvFilter, Registry>,
 }
 
-/// Opens the log. ELPIS_LOG says how much it holds (e.g. `debug`, `info,elpis_probe=trace`).
+/// Initializes logging to standard error. `ELPIS_LOG` sets the filter (e.g. `debug` or
+/// `info,elpis_probe=trace`).
 pub(crate) fn to_stderr() -> Log {
     let given = std::env::var("ELPIS_LOG").ok().filter(|text| !text.is_empty());
     let start = given.clone().unwrap_or_else(|| USUAL.to_owned());
@@ -44,7 +48,7 @@ pub(crate) fn to_stderr() -> Log {
         false => registry.with(lines.with_writer(std::io::stderr)).init(),
     }
     if let Some(error) = wrong {
-        tracing::warn!(%error, "ELPIS_LOG is not understood and left out; e.g. ELPIS_LOG=info,elpis_probe=trace");
+        tracing::warn!(%error, "ignoring invalid ELPIS_LOG; example: ELPIS_LOG=info,elpis_probe=trace");
     }
     Log { start, filter: handle }
 }
@@ -60,7 +64,8 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Whether systemd reads standard error for the journal: it names the stream, and children inherit the name.
+/// Returns whether standard error is connected to the systemd journal. Child processes inherit
+/// `JOURNAL_STREAM`, so it must be compared with the actual stream.
 fn is_journal() -> bool {
     let (Ok(named), Ok(stderr)) = (std::env::var("JOURNAL_STREAM"), std::fs::metadata("/proc/self/fd/2"))
     else {
@@ -69,12 +74,13 @@ fn is_journal() -> bool {
     named == format!("{}:{}", stderr.dev(), stderr.ino())
 }
 
-/// Standard error that the journal reads: each line says how important it is, so that warnings are found.
+/// Writer factory for the journal. It prefixes each line with its priority, so that the journal can filter
+/// for warnings.
 struct Journal;
 
-/// Lines of one event.
+/// Writer that prefixes each line of one log event with its priority.
 struct Lines<W> {
-    /// As syslog counts it.
+    /// Syslog priority.
     priority: u8,
     to: W,
 }
@@ -114,7 +120,8 @@ impl<W: Write> Write for Lines<W> {
 }
 
 impl Log {
-    /// Follows what the node agent wants of this process's log; returns to the start by time alone.
+    /// Applies the log level overrides that the node daemon sends. An override expires by the local clock,
+    /// even without the node daemon.
     pub(crate) async fn follow(self) {
         let mut orders = wanted();
         let mut held = None;
@@ -136,21 +143,21 @@ impl Log {
         let text = order.map_or_else(|| self.start.clone(), |order| whole(&order.directives));
         let done = EnvFilter::builder().parse(&text).map_err(|error| error.to_string());
         if let Err(error) = done.and_then(|filter| self.filter.reload(filter).map_err(|e| e.to_string())) {
-            tracing::warn!(error, directives = text, "the log level stays as it is");
+            tracing::warn!(error, directives = text, "cannot change the log level");
             return;
         }
         match order {
             Some(order) => {
                 let seconds = order.ms_left().div_ceil(1000);
-                tracing::info!(directives = order.directives, seconds, "log level changed for a while");
+                tracing::info!(directives = order.directives, seconds, "log level changed temporarily");
             }
-            None => tracing::info!(directives = text, "log level back to what it was at the start"),
+            None => tracing::info!(directives = text, "log level restored to its initial value"),
         }
     }
 }
 
-/// PURE: an order as the filter takes it. A level alone is meant for our own code: what libraries say at `debug` is
-/// much, and is had by naming them.
+/// Expands an override into a complete filter. A bare level applies only to Elpis's own crates, because
+/// libraries are very verbose at `debug`. They can still be enabled by name.
 fn whole(directives: &str) -> String {
     let mut text = USUAL.to_owned();
     for part in directives.split(',').map(str::trim) {

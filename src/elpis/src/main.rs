@@ -1,7 +1,7 @@
-//! The one binary of Elpis: every process of a node, the operator's commands, the development cluster.
+//! The single Elpis binary: all processes of a node, the administration commands and the development cluster.
 //!
-//! `cli` says what there is, `run` composes the processes from the libraries, `operate` talks to a running cluster
-//! through its local sockets, `dev` keeps a whole cluster in one folder.
+//! `cli` defines the command line, `run` assembles the processes from the libraries, `commands` talks to a
+//! running cluster through its local sockets, and `dev` runs a whole cluster in one directory.
 
 mod accounts;
 mod appliance;
@@ -22,11 +22,12 @@ use cli::{Cli, Command, Maintenance, PandoraDb};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// A fifth of a data server's time was the system's allocator, in many small texts of files.
+/// With the system allocator, the data server spent a fifth of its time allocating the many small strings in
+/// reports.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Name under which crontabs of before call the maintenance: a link to this program.
+/// Name under which existing Pandora FMS crontabs run housekeeping. It is a link to this executable.
 const PANDORA_DB: &str = "pandora_db";
 
 fn main() -> ExitCode {
@@ -37,7 +38,8 @@ fn main() -> ExitCode {
     }
     let cli = Cli::parse();
     if cli.scope.read_only && cli.command.changes_this_machine() {
-        eprintln!("elpis: --read-only: this command changes this machine; leave the option out to do it");
+        eprintln!("elpis: this command changes this machine, which --read-only does not allow; omit the option \
+         to run it");
         return ExitCode::FAILURE;
     }
     match cli.command {

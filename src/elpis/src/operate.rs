@@ -1,4 +1,4 @@
-//! The operator's commands: questions and orders to a running cluster through its local sockets.
+//! Administration commands, which query and change a running cluster through its local sockets.
 
 mod alerts;
 pub(crate) mod backup;
@@ -24,7 +24,7 @@ use crate::find::Cluster;
 use anyhow::Result;
 use std::process::ExitCode;
 
-/// What was asked.
+/// A parsed administration command.
 pub(crate) enum Order {
     Node(cli::NodeOrder),
     Cluster(cli::Cluster),
@@ -53,7 +53,7 @@ pub(crate) enum Order {
     SupportBundle(cli::SupportBundle),
 }
 
-/// Carries out an order; the reason of a failure goes to standard error.
+/// Runs a command, and prints any error to standard error.
 pub(crate) fn main(scope: &Scope, order: Order) -> ExitCode {
     let work = || crate::run::small_runtime()?.block_on(run(scope, order));
     match work() {

@@ -1,4 +1,4 @@
-//! What goes to the terminal: text, tables, JSON.
+//! Terminal output: text, tables and JSON.
 
 use crate::escape;
 use serde_json::Value;
@@ -24,7 +24,7 @@ pub(crate) fn error_line(text: &str) {
     eprintln!("{}", escape::multi_line(text));
 }
 
-/// A reader that went away (`| head`) is no error.
+/// Writes to standard output. If the reader has closed the pipe (`| head`), the process exits successfully.
 fn write(text: &str) {
     let mut out = std::io::stdout().lock();
     if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
@@ -32,7 +32,7 @@ fn write(text: &str) {
     }
 }
 
-/// True when a person sees the output as it comes.
+/// Returns whether standard output is a terminal.
 pub(crate) fn is_terminal() -> bool {
     std::io::stdout().is_terminal()
 }
@@ -47,7 +47,8 @@ pub(crate) fn json(value: &Value) {
     line(&format!("{value:#}"));
 }
 
-/// A table with aligned columns; the last column is not padded. Without rows: `nothing`.
+/// Formats a table with aligned columns, or returns `if_empty` if there are no rows. The last column is not
+/// padded.
 pub(crate) fn table(head: &[&str], rows: &[Vec<String>], nothing: &str) -> String {
     if rows.is_empty() {
         return format!("{nothing}\n");
@@ -70,13 +71,13 @@ pub(crate) fn table(head: &[&str], rows: &[Vec<String>], nothing: &str) -> Strin
     text
 }
 
-/// Text filled up with blanks. Not by a format: its width ends at 65,535.
+/// Pads text with spaces. A format width would not work, because it is limited to 65,535.
 fn padded(text: &str, width: usize) -> String {
     format!("{text}{}", " ".repeat(width.saturating_sub(text.chars().count())))
 }
 
-/// A field of a JSON object as text for a table; missing and null are "-". Control characters are shown escaped:
-/// names come from agents and must not steer the terminal.
+/// Formats a field of a JSON object as a table cell, with "-" for a missing or null value. Control characters
+/// are escaped, because names come from agents and must not control the terminal.
 pub(crate) fn cell(row: &Value, field: &str) -> String {
     let text = match &row[field] {
         Value::Null => return "-".to_owned(),
@@ -86,7 +87,7 @@ pub(crate) fn cell(row: &Value, field: &str) -> String {
     safe(&text)
 }
 
-/// Text for one line, with control and bidirectional characters escaped.
+/// Escapes control and bidirectional characters in text that must stay on one line.
 pub(crate) fn safe(text: &str) -> String {
     escape::single_line(text)
 }

@@ -1,6 +1,7 @@
-//! Composes the processes of a node from the libraries: one function a process.
+//! Assembles the processes of a node from the libraries, with one function per process.
 //!
-//! Each follows the same order: log, signals, the library's `run` until SIGTERM, exit code.
+//! Each one sets up logging and signal handling, calls the library's `run` until SIGTERM, and returns an exit
+//! code.
 
 use crate::appliance::machine::Appliance;
 use crate::cli::{
@@ -36,16 +37,16 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// The servers that a node runs unless told otherwise.
+/// Services that a node runs by default.
 pub(crate) const BUILT: &[Role] = &Role::ALL;
-/// A server whose place was taken by another process.
+/// Exit code of a service that another process has superseded.
 const SUPERSEDED: u8 = 3;
-/// The command line is wrong.
+/// Exit code for an invalid command line.
 const USAGE: u8 = 2;
 
 pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     let Some(options) = options else {
-        eprintln!("elpis: `elpis node` needs --data, --name and its addresses; see `elpis node --help`");
+        eprintln!("elpis: `elpis node` requires --data, --name and the node's addresses; see `elpis node --help`");
         return ExitCode::from(USAGE);
     };
     let mut roles = Vec::new();
@@ -54,13 +55,13 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
             Some(role) => roles.push(role),
             None => {
                 let known = Role::ALL.map(Role::as_str).join(", ");
-                eprintln!("elpis: there is no role {name}; roles are {known}");
+                eprintln!("elpis: unknown role {name}; valid roles: {known}");
                 return ExitCode::from(USAGE);
             }
         }
     }
     if roles.is_empty() {
-        // Without an address for a gate there is none.
+        // The database proxy runs only if it has an address.
         let gate = options.gate_address.is_some();
         let runs = |role: &Role| match role {
             Role::DbGate => gate,
@@ -76,7 +77,8 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // Until it is measured, and for a node of a cluster of before profiles, the one that needs least of a machine.
+    // Default to the profile that demands least of a machine. It applies until latencies have been measured,
+    // and in clusters that predate timing profiles.
     let profile = options.profile.named().unwrap_or(profile::Profile::Metro);
     let keeps = options.gate_address.is_some();
     let database = Config {
@@ -95,7 +97,7 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
         roles,
         users,
         accounts: crate::accounts::maker(),
-        // A cluster inside one machine has no network to hear anybody on.
+        // A cluster on the loopback interface has no network on which to receive beacons.
         beacons: (!options.listen.ip().is_loopback()).then_some(elpis_cluster::beacon::GROUP),
         newcomer: machine.clone().map(|machine| -> Arc<dyn agent::waiting::Newcomer> { machine }),
         machine: machine.map(|machine| -> Arc<dyn agent::update::Machine> { machine }),
@@ -113,23 +115,25 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     serve(async move |stop| Ok(agent::run(config, stop).await?))
 }
 
-/// Users of the servers. From then on no child has this process's capabilities: MariaDB needs none of them.
+/// Maps the UID of each service's user to its role, if `enabled`. Also clears the ambient capabilities, so
+/// that no child process inherits them: MariaDB needs none.
 fn own_users(wanted: bool) -> Result<BTreeMap<u32, Role>> {
     let mut users = BTreeMap::new();
     if !wanted {
         return Ok(users);
     }
-    rustix::thread::clear_ambient_capability_set().context("capabilities cannot be kept from children")?;
+    rustix::thread::clear_ambient_capability_set().context("cannot clear the ambient capabilities")?;
     for role in BUILT {
         let name = format!("elpis-{}", role.as_str());
-        let user = nix::unistd::User::from_name(&name).with_context(|| format!("cannot look up {name}"))?;
-        let user = user.with_context(|| format!("there is no user {name}"))?;
+        let user = nix::unistd::User::from_name(&name).with_context(|| format!("cannot look up user {name}"))?;
+        let user = user.with_context(|| format!("user {name} does not exist"))?;
         users.insert(user.uid.as_raw(), *role);
     }
     Ok(users)
 }
 
-/// Memory of a database on a machine that does other things too.
+/// Returns the default database memory in MiB: a quarter of the RAM, because the machine runs other services
+/// too.
 fn quarter_of_memory_mib() -> u32 {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let total =
@@ -148,7 +152,7 @@ pub(crate) fn db_gate(options: DbGateOptions) -> ExitCode {
 
 pub(crate) fn address_keeper(options: AddressKeeperOptions) -> ExitCode {
     serve(async move |stop| match elpis_vip::run(&options.socket, stop).await {
-        // By its own type, so that the exit code is right.
+        // Unwrap the `LinkError`, because `serve` derives the exit code from its type.
         Err(AddressError::Link(error)) => Err(error.into()),
         done => Ok(done?),
     })
@@ -165,13 +169,13 @@ pub(crate) fn worker(options: WorkerOptions) -> ExitCode {
     })
 }
 
-/// Runs one command of an alert, for whoever is at the other end of standard input.
+/// Runs one alert command for the client connected to standard input.
 pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
     let done = || -> Result<()> {
         let user = |name: &String| {
             let user =
-                nix::unistd::User::from_name(name).with_context(|| format!("cannot look up {name}"))?;
-            Ok(user.with_context(|| format!("there is no user {name}"))?.uid.as_raw())
+                nix::unistd::User::from_name(name).with_context(|| format!("cannot look up user {name}"))?;
+            Ok(user.with_context(|| format!("user {name} does not exist"))?.uid.as_raw())
         };
         let users = options.users.iter().map(user).collect::<Result<_>>()?;
         let limit = Duration::from_secs(options.limit.into());
@@ -202,7 +206,7 @@ pub(crate) fn data_server(options: DataServerOptions) -> ExitCode {
 
 pub(crate) fn network_server(options: NetworkServerOptions) -> ExitCode {
     if options.no_run_list {
-        eprintln!("elpis: --no-run-list does nothing here any more; give it to `elpis data-server`");
+        eprintln!("elpis: --no-run-list no longer has any effect here; pass it to `elpis data-server`");
     }
     let config = NetworkConfig::new(options.socket);
     serve(async move |stop| Ok(network::run(config, stop).await?))
@@ -226,17 +230,17 @@ pub(crate) fn console(options: ConsoleOptions) -> ExitCode {
     config.readers = options.readers;
     config.has_screen = options.has_screen;
     serve(async move |stop| match elpis_console::run(config, stop).await {
-        // By its own type, so that the exit code is right.
+        // Unwrap the `LinkError`, because `serve` derives the exit code from its type.
         Err(ConsoleError::Link(error)) => Err(error.into()),
         done => Ok(done?),
     })
 }
 
-/// A server's end as a result: code 3 for one whose place was taken.
+/// Converts a service's exit reason into a result. A superseded service exits with code 3.
 fn ended(how: Ended) -> Result<()> {
     match how {
         Ended::Stopped => Ok(()),
-        Ended::Superseded => Err(LinkError::Superseded("another process registered".into()).into()),
+        Ended::Superseded => Err(LinkError::Superseded("another process registered for the same role".into()).into()),
     }
 }
 
@@ -258,7 +262,7 @@ pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
             let given = options.given.certificate(data);
             let (cert, key) = (own.join("tentacle.crt"), own.join("tentacle.key"));
             elpis_tls::make(&cert, &key, &link.welcome().name, options.listen.ip())
-                .with_context(|| format!("cannot make {}", cert.display()))?;
+                .with_context(|| format!("cannot create {}", cert.display()))?;
             config.tls = Some(AgentTls { cert, key, given: Some(given), ca: None });
         }
         let (to, mut turned_away) = tokio::sync::mpsc::channel::<String>(16);
@@ -268,7 +272,7 @@ pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
         tokio::spawn(async move {
             while let Some(text) = turned_away.recv().await {
                 if let Err(error) = teller.report_event("agent turned away", &text).await {
-                    tracing::debug!(%error, "the node agent was not told");
+                    tracing::debug!(%error, "cannot report the rejected agent to the node daemon");
                 }
             }
         });
@@ -283,31 +287,33 @@ pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
     })
 }
 
-/// What agents have to send; without an option, `tentacle.password` in the data folder counts if it is there.
+/// Returns the password that agents must send. Without an explicit file, `tentacle.password` in the data
+/// directory is used if it exists.
 fn agents_password(data: &Path, named: Option<&Path>) -> Result<Option<String>> {
     let usual = data.join("tentacle.password");
     let Some(file) = named.or_else(|| usual.exists().then_some(&*usual)) else { return Ok(None) };
     let password = crate::operate::secret::read(Some(file))?;
     anyhow::ensure!(
         !password.is_empty(),
-        "{} is empty: write the password into it or delete it",
+        "{} is empty; write the password to it or delete it",
         file.display()
     );
     Ok(Some(password))
 }
 
-/// Runs a server's work; ends early when another process takes its place.
+/// Runs a service, and stops it early if another process supersedes it.
 async fn until_superseded<E>(link: &Link, work: impl Future<Output = Result<(), E>>) -> Result<()>
 where
     E: std::error::Error + Send + Sync + 'static,
 {
     tokio::select! {
         done = work => Ok(done?),
-        () = link.superseded() => Err(LinkError::Superseded("another process registered".into()).into()),
+        () = link.superseded() => Err(LinkError::Superseded("another process registered for the same role".into()).into()),
     }
 }
 
-/// Log, runtime, signals, word to systemd, exit code around the work of a process.
+/// Runs the main task of a process with logging, a runtime, signal handling and systemd notifications, and
+/// returns the exit code.
 fn serve(work: impl AsyncFnOnce(CancellationToken) -> Result<()>) -> ExitCode {
     let log = crate::log::to_stderr();
     let run = || -> Result<()> {
@@ -343,14 +349,14 @@ fn serve(work: impl AsyncFnOnce(CancellationToken) -> Result<()>) -> ExitCode {
     }
 }
 
-/// A runtime of one thread, for the command line.
+/// Builds a single-threaded runtime for CLI commands.
 pub(crate) fn small_runtime() -> Result<Runtime> {
     Builder::new_current_thread().enable_all().build().context("cannot start the runtime")
 }
 
 #[cfg(test)]
 mod tests {
-    /// A job that is in one of the lists alone never runs.
+    /// A job that is in only one of the two lists would never run.
     #[test]
     fn the_leader_gives_out_what_the_worker_runs() {
         let mut runs: Vec<&str> = elpis_worker::jobs::all(None).iter().map(|job| job.assignment()).collect();

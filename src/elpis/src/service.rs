@@ -1,19 +1,21 @@
-//! What systemd is told of this process: that it has begun, what it is doing, and that it gets on.
+//! Notifications to systemd: readiness, status text and watchdog pings.
 
 use std::convert::Infallible;
 
-/// Tells systemd, for as long as it is polled. To be polled beside the work of the process: a thread that hangs there
-/// silences it too, as does a runtime whose timers or threads stand still, and systemd starts the process anew.
+/// Notifies systemd for as long as the future is polled.
+///
+/// Poll it in the same task as the main work of the process. The watchdog pings then stop if that thread
+/// hangs or if the runtime's timers or threads stall, and systemd restarts the process.
 #[cfg(feature = "systemd")]
 pub(crate) async fn tell() -> Infallible {
     use std::time::Duration;
     use systemd::daemon::{STATE_READY, STATE_STATUS, STATE_WATCHDOG, watchdog_enabled};
 
     let patience = watchdog_enabled().ok().filter(|us| *us > 0).map(Duration::from_micros);
-    // Two of three may be late.
+    // Ping three times per watchdog period, so that two pings may be late.
     let mut ticks = patience.map(|patience| tokio::time::interval(patience / 3));
     let mut said = elpis_node_api::status::said();
-    // What was said before counts too.
+    // Also send a status that was set before this point.
     said.mark_changed();
     send(STATE_READY, "1".to_owned()).await;
     loop {
@@ -33,22 +35,24 @@ pub(crate) async fn tell() -> Infallible {
     }
 }
 
-/// Without the feature `systemd` nothing is told: a development build needs no libsystemd.
+/// Does nothing without the `systemd` feature, so that development builds do not need libsystemd.
 #[cfg(not(feature = "systemd"))]
 pub(crate) async fn tell() -> Infallible {
     std::future::pending().await
 }
 
-/// Without NOTIFY_SOCKET it does nothing. On a thread of its own: systemd may be slow to take it.
+/// Sends one notification, or does nothing if `NOTIFY_SOCKET` is not set. It uses a blocking thread, because
+/// systemd may be slow to accept the message.
 #[cfg(feature = "systemd")]
 async fn send(what: &'static str, value: String) {
     let sent = tokio::task::spawn_blocking(move || systemd::daemon::notify([(what, value)].iter())).await;
     if let Ok(Err(error)) = sent {
-        tracing::debug!(%error, what, "systemd was not told");
+        tracing::debug!(%error, what, "cannot notify systemd");
     }
 }
 
-/// PURE: one line that systemd takes. A line break would begin another message to it, and a zero byte end this process.
+/// Converts text to a single status line. A line break would start another message to systemd, and a NUL byte
+/// would abort this process.
 #[cfg(feature = "systemd")]
 fn line(text: &str) -> String {
     const LONGEST: usize = 1000;

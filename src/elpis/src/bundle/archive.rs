@@ -1,4 +1,4 @@
-//! The file itself: a tar.gz that appears whole or not at all, readable by its owner alone.
+//! The bundle file: a tar.gz that is created atomically and is readable only by its owner.
 
 use super::redact::Redactor;
 use anyhow::{Context, Result, bail};
@@ -10,12 +10,12 @@ use std::io::BufWriter;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// A bundle that is being made.
+/// A bundle that is being written.
 pub(super) struct Archive {
     tar: tar::Builder<GzEncoder<BufWriter<File>>>,
     draft: Draft,
     out: PathBuf,
-    /// Folder in the archive.
+    /// Top-level directory inside the archive.
     top: String,
     now: u64,
     redactor: Redactor,
@@ -23,16 +23,16 @@ pub(super) struct Archive {
     missing: Vec<String>,
 }
 
-/// What was made.
+/// Summary of a finished bundle.
 pub(super) struct Done {
     pub(super) bytes: u64,
-    /// Name and size of each file, in order.
+    /// Name and size in bytes of each file, in archive order.
     pub(super) files: Vec<(String, u64)>,
-    /// What could not be had, and why.
+    /// Items that could not be collected, each with the reason.
     pub(super) missing: Vec<String>,
 }
 
-/// The unfinished file; gone when the making of it fails.
+/// Temporary file that is deleted on drop, so a failed run leaves nothing behind.
 struct Draft(PathBuf);
 
 impl Drop for Draft {
@@ -44,14 +44,14 @@ impl Drop for Draft {
 impl Archive {
     pub(super) fn create(out: &Path, top: &str, now: i64, redactor: Redactor) -> Result<Archive> {
         if fs::symlink_metadata(out).is_ok() {
-            bail!("{} is there already; choose another name with --out", out.display());
+            bail!("{} already exists; choose another name with --out", out.display());
         }
         let mut draft = out.as_os_str().to_owned();
         draft.push(format!(".{}.part", std::process::id()));
         let draft = PathBuf::from(draft);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft);
         let file = file.with_context(|| {
-            format!("cannot write {}; choose another place with --out FILE.tar.gz", draft.display())
+            format!("cannot write {}; choose another location with --out FILE.tar.gz", draft.display())
         })?;
         Ok(Archive {
             tar: tar::Builder::new(GzEncoder::new(BufWriter::new(file), Compression::default())),
@@ -65,7 +65,7 @@ impl Archive {
         })
     }
 
-    /// Adds a text, without the secrets that are known.
+    /// Adds a text file after redacting known secrets.
     pub(super) fn text(&mut self, name: &str, text: &str) -> Result<()> {
         let text = self.redactor.clean(text);
         let mut header = tar::Header::new_gnu();
@@ -84,7 +84,7 @@ impl Archive {
         self.text(name, &format!("{value:#}\n"))
     }
 
-    /// Adds what was asked for, or says why it is not there.
+    /// Adds a response as a file, or records the error if the request failed.
     pub(super) fn answer(&mut self, name: &str, answer: Result<String, String>) -> Result<()> {
         match answer {
             Ok(text) => match serde_json::from_str::<Value>(&text) {
@@ -98,16 +98,16 @@ impl Archive {
         }
     }
 
-    /// Notes what could not be had.
+    /// Records an item that could not be collected.
     pub(super) fn missing(&mut self, what: impl Into<String>) {
         self.missing.push(what.into());
     }
 
-    /// Adds what the bundle says of itself and gives the file its name.
+    /// Adds the README and moves the archive to its final name.
     pub(super) fn finish(mut self, about: &str) -> Result<Done> {
         let mut text = about.to_owned();
         if !self.missing.is_empty() {
-            text.push_str("\nNot in it:\n");
+            text.push_str("\nNot included:\n");
         }
         for what in &self.missing {
             text.push_str(&format!("- {what}\n"));
@@ -116,10 +116,11 @@ impl Archive {
         let file = self.tar.into_inner()?.finish()?.into_inner()?;
         file.sync_all()?;
         let bytes = file.metadata()?.len();
-        // A link never replaces; where there are none, the look at the begin has to do.
+        // A hard link never overwrites. On file systems without hard links, fall back to an existence check
+        // and a rename.
         if fs::hard_link(&self.draft.0, &self.out).is_err() {
             if fs::symlink_metadata(&self.out).is_ok() {
-                bail!("{} has appeared meanwhile; choose another name with --out", self.out.display());
+                bail!("{} was created by another process in the meantime; choose another name with --out", self.out.display());
             }
             fs::rename(&self.draft.0, &self.out)?;
         }
@@ -139,7 +140,7 @@ mod tests {
         let out = dir.path().join("b.tar.gz");
         let mut archive = Archive::create(&out, "b", 7, Redactor::default()).unwrap();
         archive.answer("a.json", Ok("{\"x\":1}".into())).unwrap();
-        archive.answer("b.txt", Err("nobody answers".into())).unwrap();
+        archive.answer("b.txt", Err("no response".into())).unwrap();
         assert!(!out.exists());
         let done = archive.finish("about\n").unwrap();
         assert_eq!(
@@ -155,9 +156,9 @@ mod tests {
             text
         });
         assert_eq!(texts.next().unwrap(), "{\n  \"x\": 1\n}\n");
-        assert!(texts.next().unwrap().contains("b.txt: nobody answers"));
+        assert!(texts.next().unwrap().contains("b.txt: no response"));
         assert!(Archive::create(&out, "b", 7, Redactor::default()).is_err());
         drop(Archive::create(&dir.path().join("c"), "c", 7, Redactor::default()).unwrap());
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "a draft is left behind");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "a temporary file was left behind");
     }
 }

@@ -1,4 +1,4 @@
-//! Facts about this machine, read from the kernel.
+//! System information about this machine, read from the kernel.
 
 use super::archive::Archive;
 use anyhow::Result;
@@ -8,10 +8,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// Longest kernel file read.
+/// Maximum number of bytes read from each file.
 const LONGEST: u64 = 256 << 10;
 
-/// Name in the bundle, and where the kernel or the system tells it.
+/// File names in the bundle, each with the system file that it is copied from.
 const FILES: [(&str, &str); 16] = [
     ("kernel.txt", "/proc/version"),
     ("system.txt", "/etc/os-release"),
@@ -31,10 +31,10 @@ const FILES: [(&str, &str); 16] = [
     ("sockets.txt", "/proc/net/sockstat"),
 ];
 
-/// Adds them; `folders` are those whose disks matter.
+/// Adds the system files, and the disk usage of the system directories and of `dirs`.
 pub(super) fn add(archive: &mut Archive, folders: &[PathBuf]) -> Result<()> {
     for (name, path) in FILES {
-        // Not every kernel and container has every file: what is not there is no news.
+        // Kernels and containers differ in which files they have, so missing ones are not reported.
         if let Some(text) = read(Path::new(path)) {
             archive.text(&format!("machine/{name}"), &text)?;
         }

@@ -1,4 +1,5 @@
-//! What the nodes of this machine say, and what lies in their folders: sizes and logs, never contents.
+//! Diagnostics of the local nodes: API responses, logs, and the sizes (never the contents) of their data
+//! files.
 
 use super::archive::Archive;
 use crate::dev::layout::Layout;
@@ -14,16 +15,16 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::Duration;
 
-/// Time for an answer.
+/// Timeout for one request.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The ledger of a long time is much reading.
+/// Timeout for the run history report, which is slow for a long time range.
 const LEDGER: Duration = Duration::from_secs(30);
-/// Most files of a spool that are counted.
+/// Maximum number of spool files that are counted.
 const MOST_FILES: u64 = 1_000_000;
-/// Files of a node that hold nothing secret.
+/// Files in a node's data directory that contain no secrets.
 const OPEN: [&str; 2] = ["node.json", "incarnations.json"];
 
-/// Adds all nodes of this machine.
+/// Adds diagnostics for all local nodes.
 pub(super) async fn add(archive: &mut Archive, cluster: &Cluster, log_bytes: u64) -> Result<()> {
     let places = cluster.places()?;
     for place in &places {
@@ -36,12 +37,14 @@ pub(super) async fn add(archive: &mut Archive, cluster: &Cluster, log_bytes: u64
     match cluster.layout() {
         Some(layout) => development(archive, layout, log_bytes)?,
         None => archive
-            .missing("logs: they are in the journal; add them with: journalctl -u 'elpis-*' --since -1h"),
+            .missing("logs: they are in the systemd journal; collect them with: journalctl -u 'elpis-*' --since \
+             -1h"),
     }
     Ok(())
 }
 
-/// Through the sockets of a node. The first silence of a socket is the last question to it.
+/// Adds the responses from a node's sockets. After one failed request, the remaining ones in that socket's
+/// list are skipped.
 async fn answers(archive: &mut Archive, place: &Place) -> Result<()> {
     let questions = [
         (&place.node_socket, &["/v1/status", "/metrics"][..], ["status.json", "node-metrics.txt"]),
@@ -69,12 +72,12 @@ async fn answers(archive: &mut Archive, place: &Place) -> Result<()> {
 async fn ask(socket: &Path, path: &str, limit: Duration) -> Result<String, String> {
     match tokio::time::timeout(limit, elpis_node_api::request_text(socket, path)).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", limit.as_secs())),
+        Err(_) => Err(format!("no response within {} s", limit.as_secs())),
     }
 }
 
 async fn ledger(archive: &mut Archive, places: &[Place]) -> Result<()> {
-    let mut why = "no node".to_owned();
+    let mut why = "no nodes found".to_owned();
     for place in places {
         match ask(&place.api_socket, "/api/v1/ledger", LEDGER).await {
             Ok(text) => return archive.answer("cluster/ledger.json", Ok(text)),
@@ -84,7 +87,7 @@ async fn ledger(archive: &mut Archive, places: &[Place]) -> Result<()> {
     archive.answer("cluster/ledger.json", Err(why))
 }
 
-/// From the data folder of a node.
+/// Adds the public files, file listing, spool statistics and logs from a node's data directory.
 fn contents(archive: &mut Archive, node: &str, folder: &Path, log_bytes: u64) -> Result<()> {
     for name in OPEN {
         if let Some(text) = tail(&folder.join(name), 1 << 20) {
@@ -107,7 +110,7 @@ fn contents(archive: &mut Archive, node: &str, folder: &Path, log_bytes: u64) ->
     Ok(())
 }
 
-/// Settings, processes and logs of a development cluster.
+/// Adds the configuration, processes and logs of a development cluster.
 fn development(archive: &mut Archive, layout: &Layout, log_bytes: u64) -> Result<()> {
     for (name, path) in [("cluster/ports.json", "ports.json"), ("cluster/my.cnf", "mariadb/my.cnf")] {
         if let Some(text) = tail(&layout.dir.join(path), 1 << 20) {
@@ -135,7 +138,8 @@ fn development(archive: &mut Archive, layout: &Layout, log_bytes: u64) -> Result
     Ok(())
 }
 
-/// Command line (no option takes a secret) and figures of a process.
+/// Returns the command line and resource usage of a process. The command line is safe to include because no
+/// option takes a secret.
 fn describe(pid: i32) -> Value {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let line: Vec<String> = line
@@ -156,7 +160,7 @@ fn describe(pid: i32) -> Value {
     json!({ "pid": pid, "command": line, "status": figures, "open_files": files })
 }
 
-/// Files and bytes of each folder of the spool; nothing of what is in them.
+/// Returns the number of files and bytes in each spool subdirectory, without reading any file.
 fn spool(folder: &Path) -> Value {
     let mut counts = serde_json::Map::new();
     let mut left = MOST_FILES;
@@ -168,7 +172,7 @@ fn spool(folder: &Path) -> Value {
         }
     }
     if left == 0 {
-        counts.insert("note".into(), format!("counting ended after {MOST_FILES} files").into());
+        counts.insert("note".into(), format!("stopped counting after {MOST_FILES} files").into());
     }
     Value::Object(counts)
 }
@@ -188,7 +192,7 @@ fn count(folder: &Path, left: &mut u64, files: &mut u64, bytes: &mut u64) {
     }
 }
 
-/// Names and facts of what is in a folder, by name; links are not followed.
+/// Returns the names and metadata of a directory's entries, sorted by name. Symbolic links are not followed.
 fn entries(folder: &Path) -> Vec<(String, fs::Metadata)> {
     let mut found: Vec<_> = fs::read_dir(folder)
         .into_iter()
@@ -200,8 +204,9 @@ fn entries(folder: &Path) -> Vec<(String, fs::Metadata)> {
     found
 }
 
-/// The end of a text file, whole lines; `None` = there is no such file. A link is not followed: who may write in the
-/// folder must not choose which file of root's is packed.
+/// Returns the last `bytes` of a text file, starting at a line boundary, or `None` if there is no such file.
+/// Symbolic links are not followed, because anyone with write access to the directory could otherwise get one
+/// of root's files into the bundle.
 fn tail(path: &Path, bytes: u64) -> Option<String> {
     let mut file =
         fs::OpenOptions::new().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(path).ok()?;

@@ -1,27 +1,28 @@
-//! Secrets that must not leave the machine, and their removal from what does.
+//! Redacts secrets from the text that goes into a support bundle.
 //!
-//! No file that holds secrets is ever added; this is for the line of a log that should not be there.
+//! Files that hold secrets are never added. Redaction is the safety net for a secret that ends up in a log by
+//! mistake.
 
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
 const REMOVED: &str = "[removed]";
-/// Shorter words would be found everywhere.
+/// Minimum length of a secret in bytes. Shorter strings would match unrelated text.
 const SHORTEST: usize = 6;
-/// Longest file of secrets read.
+/// Maximum number of bytes read from a file that holds secrets.
 const LONGEST: u64 = 64 << 10;
-/// Folders in folders looked at.
+/// Maximum depth of subdirectories searched for secrets.
 const DEPTH: usize = 3;
 
-/// What is known to be secret.
+/// Replaces known secrets, private keys and URL passwords in text.
 #[derive(Debug, Default)]
 pub(super) struct Redactor {
     secrets: Vec<String>,
 }
 
 impl Redactor {
-    /// With the secrets of a development cluster's folder: passwords, tokens, keys, accounts.
+    /// Creates a redactor for the passwords, tokens, keys and accounts in a development cluster's directory.
     pub(super) fn of_folder(folder: &Path) -> Redactor {
         let mut secrets = Vec::new();
         collect(folder, DEPTH, &mut secrets);
@@ -31,7 +32,7 @@ impl Redactor {
         Redactor { secrets }
     }
 
-    /// The text without secrets.
+    /// Returns the text with all secrets redacted.
     pub(super) fn clean(&self, text: &str) -> String {
         let mut text = without_passwords(&without_keys(text));
         for secret in &self.secrets {
@@ -70,7 +71,7 @@ fn collect(folder: &Path, depth: usize, secrets: &mut Vec<String>) {
     }
 }
 
-/// PURE: private keys in PEM form.
+/// Redacts PEM-encoded private keys.
 fn without_keys(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN ";
     const KEY: &str = "PRIVATE KEY-----";
@@ -85,7 +86,7 @@ fn without_keys(text: &str) -> String {
             continue;
         }
         out.push_str(REMOVED);
-        // A key that is cut off ends with the text.
+        // A truncated key extends to the end of the text.
         rest = block
             .split_once("-----END ")
             .and_then(|(_, end)| end.split_once(KEY))
@@ -95,7 +96,7 @@ fn without_keys(text: &str) -> String {
     out
 }
 
-/// PURE: passwords in addresses, `scheme://user:password@host`.
+/// Redacts passwords in URLs (`scheme://user:password@host`).
 fn without_passwords(text: &str) -> String {
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     while let Some((before, after)) = rest.split_once("://") {

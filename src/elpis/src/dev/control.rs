@@ -1,4 +1,5 @@
-//! Orders to a running development cluster: kill, stop, pause, resume, start a node; stop all.
+//! Commands that control a running development cluster: kill, stop, pause, resume or start a node, or stop
+//! all nodes.
 
 use super::layout::Layout;
 use super::process::{self, Condition};
@@ -10,27 +11,27 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Time in which the supervisor stops everything: three stages of at most six seconds.
+/// Time allowed for the supervisor to stop everything: three stages of at most six seconds each.
 const DOWN: Duration = Duration::from_secs(25);
 const STOP: Duration = Duration::from_secs(6);
 
-/// SIGKILL to all processes of a node at once; returns how many.
+/// Sends SIGKILL to all processes of a node at once and returns their number.
 pub(crate) fn kill_now(layout: &Layout, node: &str) -> Result<usize> {
     let files = files_of(layout, node)?;
     mark_down(layout, node)?;
     let killed = signal_all(&files, Signal::SIGKILL)?;
-    ensure!(process::wait_gone(&files, STOP), "processes of {node} are still there after SIGKILL");
+    ensure!(process::wait_gone(&files, STOP), "some processes of {node} are still running after SIGKILL");
     Ok(killed)
 }
 
-/// `elpis dev kill`.
+/// Runs `elpis dev kill`.
 pub(crate) fn kill(layout: &Layout, node: &str) -> Result<()> {
     let killed = kill_now(layout, node)?;
-    output::line(&format!("{node} killed ({killed} processes); back with: elpis dev start {node}"));
+    output::line(&format!("{node} killed ({killed} processes); restart it with: elpis dev start {node}"));
     Ok(())
 }
 
-/// SIGTERM: servers first, then the node agent.
+/// Stops a node with SIGTERM: first the services, then the node daemon. Its database servers are killed last.
 pub(crate) fn stop(layout: &Layout, node: &str) -> Result<()> {
     let begin = Instant::now();
     let files = files_of(layout, node)?;
@@ -40,64 +41,64 @@ pub(crate) fn stop(layout: &Layout, node: &str) -> Result<()> {
         files.into_iter().partition(|(file, _)| supervisor::COPIES.iter().any(|name| is(file, name)));
     let (agent, servers): (Vec<_>, Vec<_>) = files.into_iter().partition(|(file, _)| is(file, "node"));
     for stage in [servers, agent, database] {
-        // An orderly end of a primary would store what nobody acknowledged.
+        // A clean shutdown of a primary would commit transactions that no replica has acknowledged.
         let database = stage.iter().any(|(file, _)| is(file, supervisor::MARIADBD));
         signal_all(&stage, if database { Signal::SIGKILL } else { Signal::SIGTERM })?;
         signal_all(&stage, Signal::SIGCONT)?;
         if !process::wait_gone(&stage, STOP) {
             signal_all(&stage, Signal::SIGKILL)?;
-            ensure!(process::wait_gone(&stage, STOP), "processes of {node} are still there after SIGKILL");
+            ensure!(process::wait_gone(&stage, STOP), "some processes of {node} are still running after SIGKILL");
             output::line(&format!(
-                "{node}: not all processes stopped within {} s and were killed",
+                "{node}: some processes did not stop within {} s and were killed",
                 STOP.as_secs()
             ));
         }
     }
     let seconds = begin.elapsed().as_secs_f32();
-    output::line(&format!("{node} stopped in {seconds:.1} s; back with: elpis dev start {node}"));
+    output::line(&format!("{node} stopped in {seconds:.1} s; restart it with: elpis dev start {node}"));
     Ok(())
 }
 
-/// SIGSTOP to all processes of a node.
+/// Sends SIGSTOP to all processes of a node.
 pub(crate) fn pause(layout: &Layout, node: &str) -> Result<()> {
     let paused = signal_all(&files_of(layout, node)?, Signal::SIGSTOP)?;
-    ensure!(paused > 0, "no process of {node} runs; start it with: elpis dev start {node}");
-    output::line(&format!("{node} paused ({paused} processes); on with: elpis dev resume {node}"));
+    ensure!(paused > 0, "{node} is not running; start it with: elpis dev start {node}");
+    output::line(&format!("{node} paused ({paused} processes); resume it with: elpis dev resume {node}"));
     Ok(())
 }
 
-/// SIGCONT to all processes of a node.
+/// Sends SIGCONT to all processes of a node.
 pub(crate) fn resume(layout: &Layout, node: &str) -> Result<()> {
     let files = files_of(layout, node)?;
     let paused = files.iter().filter_map(|(file, folder)| process::find(file, folder));
     let paused = paused.filter(|p| p.condition == Condition::Paused).count();
     signal_all(&files, Signal::SIGCONT)?;
-    output::line(&format!("{node} goes on ({paused} processes)"));
+    output::line(&format!("{node} resumed ({paused} processes)"));
     Ok(())
 }
 
-/// `elpis dev start`.
+/// Runs `elpis dev start`.
 pub(crate) fn start(layout: &Layout, node: &str) -> Result<()> {
     start_now(layout, node)?;
-    output::line(&format!("{node} starts"));
+    output::line(&format!("{node} is starting"));
     Ok(())
 }
 
-/// Lets a node run again.
+/// Lets the supervisor start a node again, and waits until its node daemon is running.
 pub(crate) fn start_now(layout: &Layout, node: &str) -> Result<()> {
     let files = files_of(layout, node)?;
-    ensure!(is_up(layout)?, "the cluster does not run; start it with: elpis dev up");
+    ensure!(is_up(layout)?, "the cluster is not running; start it with: elpis dev up");
     match fs::remove_file(layout.down_mark(node)) {
         Ok(()) => {}
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-        Err(e) => return Err(e).context("cannot remove the mark that keeps the node down"),
+        Err(e) => return Err(e).context("cannot remove the marker file that keeps the node down"),
     }
     let begin = Instant::now();
-    let agent = files.first().context("a node has processes")?;
+    let agent = files.first().context("the node has no processes")?;
     while process::find(&agent.0, &agent.1).is_none() {
         ensure!(
             begin.elapsed() < STOP,
-            "the node agent of {node} does not start; see {}",
+            "the node daemon of {node} did not start; see {}",
             supervisor_log(layout).display()
         );
         std::thread::sleep(Duration::from_millis(10));
@@ -105,7 +106,7 @@ pub(crate) fn start_now(layout: &Layout, node: &str) -> Result<()> {
     Ok(())
 }
 
-/// Stops everything; nothing is left when this returns without an error.
+/// Stops the whole cluster. If this succeeds, none of its processes is left.
 pub(crate) fn down(layout: &Layout) -> Result<()> {
     let begin = Instant::now();
     if let Some(running) = process::find(&supervisor::pid_file(layout), &layout.path("")) {
@@ -122,7 +123,7 @@ pub(crate) fn down(layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-/// Ends processes that a killed supervisor left behind.
+/// Terminates the processes that a killed supervisor left behind.
 pub(crate) fn end_orphans(layout: &Layout) -> Result<()> {
     let mut files = Vec::new();
     for node in layout.ports()?.nodes {
@@ -138,7 +139,7 @@ pub(crate) fn end_orphans(layout: &Layout) -> Result<()> {
     files.extend(database);
     ensure!(
         process::wait_gone(&files, STOP),
-        "some processes are still there after SIGKILL; see `elpis dev status`"
+        "some processes are still running after SIGKILL; see `elpis dev status`"
     );
     for (file, _) in files {
         let _ = fs::remove_file(file);
@@ -158,18 +159,19 @@ fn mark_down(layout: &Layout, node: &str) -> Result<()> {
     fs::write(layout.down_mark(node), "").context("cannot mark the node as down")
 }
 
-/// Pid files of a node's processes, the node agent first, each with the folder that its command line names.
+/// Returns the PID files of a node's processes, starting with the node daemon. Each is paired with the
+/// directory that the process's command line must contain.
 pub(crate) fn files_of(layout: &Layout, node: &str) -> Result<Vec<(PathBuf, PathBuf)>> {
     let nodes = layout.ports()?.nodes;
     if !nodes.iter().any(|n| n.name == node) {
         let names: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
-        bail!("there is no node {node} in {}: it has {}", layout.dir.display(), names.join(", "));
+        bail!("node {node} does not exist in {}; available nodes: {}", layout.dir.display(), names.join(", "));
     }
     let names = supervisor::processes().chain(supervisor::COPIES);
     Ok(names.map(|name| (layout.pid_file(node, name), layout.node(node))).collect())
 }
 
-/// Signals all of them that run; returns how many.
+/// Signals each of the processes that is running, and returns their number.
 fn signal_all(files: &[(PathBuf, PathBuf)], signal: Signal) -> Result<usize> {
     let found: Vec<_> = files.iter().filter_map(|(file, folder)| process::find(file, folder)).collect();
     for process in &found {

@@ -1,8 +1,10 @@
-//! `elpis dev demo`: many checks, a node is killed, the screen shows how its work moves; then the ledger's word.
+//! `elpis dev demo`: creates many checks, kills nodes, shows each failover, and finally verifies the run
+//! history.
 //!
-//! Two clocks, kept apart: what is seen from outside runs from the kill to the first answer of a living node that says
-//! so, and decides; the cluster's own record runs from the node's last sign of life. Its first result is the first
-//! stored under the new map by any node, not only one of the moved checks.
+//! Two sets of timings are reported separately. The observed timings run from the kill to the first response
+//! of a surviving node that shows the change, and they decide whether the demo passes. The cluster's own
+//! timings run from the node's last heartbeat. Their "first result" is the first one that any node stores
+//! under the new shard map, not necessarily a result of a moved check.
 
 mod round;
 
@@ -21,11 +23,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// A shard without an owner for longer fails the demo.
+/// The demo fails if a shard has no owner for longer than this.
 const LONGEST_ORPHANED: Duration = Duration::from_secs(4);
 const LOOK: Duration = Duration::from_millis(250);
 
-/// Exit code 1 when a shard stayed without an owner for more than 4 s, or a slot was recorded twice.
+/// Runs the demo. The exit code is 1 if a shard had no owner for more than 4 s, or if a slot was recorded
+/// twice.
 pub(super) fn demo(scope: &Scope, options: &Demo) -> Result<ExitCode> {
     let layout = Layout::create(folder(scope))?;
     let runtime = crate::run::small_runtime()?;
@@ -44,7 +47,7 @@ async fn show(layout: &Layout, scope: &Scope, options: &Demo, steps: &Steps) -> 
     let cluster = Cluster::of(layout.clone(), None);
     let begin = Timestamp::now().as_second();
     add_checks(layout, &cluster, options).await?;
-    steps.say(&format!("{} TCP checks, one every {} s each", options.checks, options.interval));
+    steps.say(&format!("added {} TCP checks with an interval of {} s", options.checks, options.interval));
     let first = wait_recorded(&cluster, begin, u64::from(options.checks), options.interval).await?;
     steps.say(&format!("every check has run ({first} results stored)"));
     output::line(&round::head());
@@ -58,15 +61,16 @@ async fn show(layout: &Layout, scope: &Scope, options: &Demo, steps: &Steps) -> 
         round.bring_back(layout, &cluster).await?;
         rounds.push(round);
     }
-    // The last slots are stored before the ledger is asked. A late one would show as missed, never as good.
+    // Wait for the last slots to be stored before querying the run history. A late one would count as missed,
+    // never as a success.
     sleep(Duration::from_secs(u64::from(options.interval) + 2)).await;
     let end = Timestamp::now().as_second() - i64::from(options.interval);
     let ledger = monitor::ledger_report(&cluster, Some(begin), Some(end.max(begin + 1))).await?;
     Ok(verdict(scope, &rounds, &ledger))
 }
 
-/// One check on each of many loopback addresses: each makes an agent, so that they spread over all shards. Those that
-/// are there stay.
+/// Adds one check for each of many loopback addresses. Each check creates its own agent, which spreads them
+/// over all shards. Existing checks are kept.
 async fn add_checks(layout: &Layout, cluster: &Cluster, options: &Demo) -> Result<()> {
     let sink = layout.ports()?.sink;
     let checks = (0..options.checks).map(|number| {
@@ -80,12 +84,12 @@ async fn add_checks(layout: &Layout, cluster: &Cluster, options: &Demo) -> Resul
     Ok(())
 }
 
-/// Waits until so many results are stored.
+/// Waits until `count` results are stored.
 async fn wait_recorded(cluster: &Cluster, from: i64, count: u64, interval: u32) -> Result<u64> {
     let limit = Duration::from_secs(30 + 3 * u64::from(interval));
     let begin = Instant::now();
     loop {
-        // Without an end the ledger leaves out the newest 30 s.
+        // Without an explicit end time, the run history omits the last 30 s.
         let now = Timestamp::now().as_second() + 1;
         let ledger = monitor::ledger_report(cluster, Some(from), Some(now)).await;
         let recorded = ledger.as_ref().ok().and_then(|ledger| ledger["recorded"].as_u64()).unwrap_or(0);
@@ -93,7 +97,7 @@ async fn wait_recorded(cluster: &Cluster, from: i64, count: u64, interval: u32) 
             return Ok(recorded);
         }
         if begin.elapsed() > limit {
-            ledger.context("the ledger does not answer")?;
+            ledger.context("cannot read the run history")?;
             bail!(
                 "only {recorded} of {count} checks have run within {} s; see `elpis cluster status`",
                 limit.as_secs()
@@ -106,7 +110,7 @@ async fn wait_recorded(cluster: &Cluster, from: i64, count: u64, interval: u32) 
 fn verdict(scope: &Scope, rounds: &[Round], ledger: &Value) -> ExitCode {
     let longest = rounds.iter().map(|round| round.reassigned).max().unwrap_or_default();
     let twice = ledger["recorded_twice"].as_u64();
-    // A ledger in which nothing was due proves nothing.
+    // A run history in which no run was due proves nothing.
     let proves = ledger["due"].as_u64().is_some_and(|due| due > 0);
     let good = proves && longest <= LONGEST_ORPHANED && twice == Some(0);
     if scope.json {
@@ -114,7 +118,7 @@ fn verdict(scope: &Scope, rounds: &[Round], ledger: &Value) -> ExitCode {
         output::json(&json!({ "good": good, "rounds": rounds, "ledger": ledger }));
     } else {
         output::line(&format!(
-            "\nledger: {} due, {} recorded, {} missed, {} recorded twice, longest gap {} ms",
+            "\nrun history: {} due, {} recorded, {} missed, {} recorded twice, longest gap {} ms",
             output::cell(ledger, "due"),
             output::cell(ledger, "recorded"),
             output::cell(ledger, "missed"),
@@ -122,12 +126,13 @@ fn verdict(scope: &Scope, rounds: &[Round], ledger: &Value) -> ExitCode {
             output::cell(ledger, "longest_gap_ms"),
         ));
         output::line(
-            "(runs in the first 5 s of a new check are recorded, but not demanded: recorded may exceed due)",
+            "(recorded may exceed due: runs in the first 5 s of a new check are recorded but do not \
+             count as due)",
         );
         let bar = LONGEST_ORPHANED.as_secs();
         output::line(&format!(
-            "{}: longest time without an owner {:.1} s (bar {bar} s), recorded twice {} (bar 0)",
-            if good { "GOOD" } else { "FAILED" },
+            "{}: longest time without an owner {:.1} s (target {bar} s), recorded twice {} (target 0)",
+            if good { "PASSED" } else { "FAILED" },
             longest.as_secs_f32(),
             twice.map_or_else(|| "unknown".to_owned(), |t| t.to_string()),
         ));

@@ -1,7 +1,8 @@
-//! This machine's real figures as an agent: CPU, memory, disk, load, every few seconds, over Tentacle.
+//! A built-in agent that sends this machine's CPU, memory, disk and load metrics over Tentacle every few
+//! seconds.
 //!
-//! Reads `/proc`; a figure that cannot be read is left out. A file that no node takes is dropped, as the next one
-//! is already there.
+//! The metrics come from `/proc`, and any that cannot be read is omitted. A report that no node accepts is
+//! dropped, because the next one follows shortly.
 
 use super::layout::{Layout, NodePorts, local};
 use crate::cli::Feed;
@@ -14,10 +15,10 @@ use std::fs;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// A node that is silent this long is given up for this file.
+/// Timeout for sending one report to a node, after which the next node is tried.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// Sends until it is ended; with `once` one file.
+/// Sends reports until the process is terminated, or a single report if `once` is set.
 pub(super) async fn run(layout: &Layout, options: &Feed) -> Result<()> {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
     let name = if name.is_empty() { "localhost".to_owned() } else { name };
@@ -33,13 +34,13 @@ pub(super) async fn run(layout: &Layout, options: &Feed) -> Result<()> {
         let now = Ticks::read();
         let figures = figures(before, now);
         before = now;
-        // Names of files differ also when the interval is a second and the clock steps.
+        // Keep file names unique even if the interval is one second and the clock jumps.
         let second = Timestamp::now().as_second().max(last.map_or(0, |last: i64| last + 1));
         last = Some(second);
         let text = report(&name, options.interval, Timestamp::now(), &figures);
         let sent = send(layout, format!("{name}.{second}.data"), text).await;
         match (sent, options.once) {
-            (Ok(node), _) => output::line(&format!("{} figures of {name} sent to {node}", figures.len())),
+            (Ok(node), _) => output::line(&format!("sent {} metrics of {name} to {node}", figures.len())),
             (Err(e), true) => return Err(e),
             (Err(e), false) => eprintln!("elpis: {e:#}"),
         }
@@ -49,7 +50,7 @@ pub(super) async fn run(layout: &Layout, options: &Feed) -> Result<()> {
     }
 }
 
-/// To the first node that takes it; returns its name.
+/// Sends the report to the first node that accepts it, and returns that node's name.
 async fn send(layout: &Layout, file: String, text: String) -> Result<String> {
     let mut failures = Vec::new();
     let nodes: Vec<NodePorts> = layout.ports()?.nodes;
@@ -65,10 +66,10 @@ async fn send(layout: &Layout, file: String, text: String) -> Result<String> {
         match tokio::time::timeout(PATIENCE, client::send_contents(&config, &file)).await {
             Ok(Ok(())) => return Ok(node.name.clone()),
             Ok(Err(e)) => failures.push(format!("{}: {:#}", node.name, anyhow::Error::from(e))),
-            Err(_) => failures.push(format!("{}: silent for {} s", node.name, PATIENCE.as_secs())),
+            Err(_) => failures.push(format!("{}: no response within {} s", node.name, PATIENCE.as_secs())),
         }
     }
-    bail!("no node took the file ({})", failures.join("; "))
+    bail!("no node accepted the report ({})", failures.join("; "))
 }
 
 /// One module of the report.
@@ -78,7 +79,7 @@ struct Figure {
     value: f64,
 }
 
-/// CPU time since the machine started, in clock ticks.
+/// CPU time since boot, in clock ticks.
 #[derive(Clone, Copy)]
 struct Ticks {
     busy: u64,
@@ -92,7 +93,7 @@ impl Ticks {
 
     fn parse(stat: &str) -> Option<Ticks> {
         let line = stat.lines().next()?.strip_prefix("cpu ")?;
-        // user nice system idle iowait irq softirq steal; guest time is in user already.
+        // Fields: user nice system idle iowait irq softirq steal. Guest time is already included in user.
         let times: Vec<u64> = line.split_whitespace().take(8).filter_map(|t| t.parse().ok()).collect();
         let idle = times.get(3)?.saturating_add(*times.get(4)?);
         let all = times.iter().fold(0, |sum: u64, t| sum.saturating_add(*t));
@@ -122,13 +123,13 @@ fn figures(before: Option<Ticks>, now: Option<Ticks>) -> Vec<Figure> {
     figures
 }
 
-#[allow(clippy::cast_precision_loss)] // percentages
+#[allow(clippy::cast_precision_loss)] // precise enough for a percentage
 fn cpu(before: Ticks, now: Ticks) -> Option<f64> {
     let all = now.all.checked_sub(before.all).filter(|all| *all > 0)?;
     Some(now.busy.saturating_sub(before.busy) as f64 * 100.0 / all as f64)
 }
 
-/// Percent of `total` that is not `free`; `None` when there is none of it.
+/// Returns the percentage of the `total` field that is not `free`, or `None` if the total is zero or missing.
 fn used(meminfo: &str, total: &str, free: &str) -> Option<f64> {
     let kib = |name: &str| -> Option<f64> {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
@@ -138,14 +139,14 @@ fn used(meminfo: &str, total: &str, free: &str) -> Option<f64> {
     Some((total - kib(free)?) * 100.0 / total)
 }
 
-#[allow(clippy::cast_precision_loss)] // a percentage
+#[allow(clippy::cast_precision_loss)] // precise enough for a percentage
 fn disk() -> Option<f64> {
     let root = statvfs("/").ok()?;
     let (free, all) = (root.blocks_available() as f64, root.blocks() as f64);
     (all > 0.0).then_some((all - free) * 100.0 / all)
 }
 
-/// The agent data file.
+/// Builds the agent's XML report.
 fn report(name: &str, interval: u32, now: Timestamp, figures: &[Figure]) -> String {
     let name = escaped(name);
     let time = now.strftime("%Y/%m/%d %H:%M:%S");

@@ -1,8 +1,8 @@
-//! The folder of a development cluster: what lies where, and which ports its nodes have.
+//! Directory layout and port assignments of a development cluster.
 //!
-//! `D/ports.json` names the nodes and their ports, `D/mariadb/` is a database outside of them, `D/nK/` the data folder of
-//! a node with `run/*.pid`, `run/*.sock` and `log/*.log`. `D/nK/down` marks a node that must not run, `D/nK/member`
-//! one that has joined.
+//! `D/ports.json` lists the nodes and their ports. `D/mariadb/` holds the external database, if there is one.
+//! `D/nK/` is a node's data directory, with `run/*.pid`, `run/*.sock` and `log/*.log`. `D/nK/down` marks a
+//! node that must not run, and `D/nK/member` one that has joined.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -15,24 +15,25 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 const VERSION: u32 = 1;
-/// Longest folder path under which every socket path stays below the 108 bytes of the kernel.
+/// Maximum length of the directory path that keeps every socket path below the kernel's limit of 108 bytes.
 const LONGEST: usize = 80;
-/// Below the range from which the kernel takes ports for outgoing connections: a port of a node that is down stays free.
+/// Ports to choose from. They are below the kernel's ephemeral range, so the ports of a stopped node stay
+/// free.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 
-/// Names and ports of the cluster.
+/// Node names and ports of the cluster, as stored in `ports.json`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Ports {
     pub(crate) version: u32,
-    /// A listener that takes connections and closes them: something to check.
+    /// Port of a listener that accepts and closes connections, as a target for checks.
     pub(crate) sink: u16,
     pub(crate) nodes: Vec<NodePorts>,
-    /// The nodes run the database themselves; else there is one MariaDB outside of them.
+    /// Whether the nodes run the database themselves, instead of sharing one external MariaDB.
     #[serde(default)]
     pub(crate) managed: bool,
 }
 
-/// One node; all ports are on 127.0.0.1.
+/// Ports of one node, all on 127.0.0.1.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodePorts {
     pub(crate) name: String,
@@ -40,29 +41,29 @@ pub(crate) struct NodePorts {
     pub(crate) spool: u16,
     pub(crate) tentacle: u16,
     pub(crate) console: u16,
-    /// Database gate; 0 in a folder of before.
+    /// Port of the database proxy, or 0 in a directory created by an older version.
     #[serde(default)]
     pub(crate) gate: u16,
 }
 
-/// `127.0.0.1:port`.
+/// Returns the address `127.0.0.1:port`.
 pub(crate) fn local(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// A development cluster's folder.
+/// Paths within a development cluster's directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
-    /// As the user knows it, absolute.
+    /// Absolute path of the directory, as shown to the user.
     pub(crate) dir: PathBuf,
-    /// The same folder by a path short enough for unix sockets.
+    /// Path to the same directory that is short enough for Unix sockets.
     root: PathBuf,
 }
 
 impl Layout {
-    /// The folder of an existing development cluster.
+    /// Opens the directory of an existing development cluster.
     pub(crate) fn open(dir: &Path) -> Result<Layout> {
-        let fix = "start one with `elpis dev up`, or name its folder with --dir";
+        let fix = "start one with `elpis dev up`, or specify its directory with --dir";
         let absolute = fs::canonicalize(dir)
             .with_context(|| format!("there is no development cluster in {}; {fix}", dir.display()))?;
         let layout = Layout::at(absolute)?;
@@ -70,14 +71,14 @@ impl Layout {
         Ok(layout)
     }
 
-    /// The folder of a new or existing development cluster.
+    /// Opens the directory of a development cluster, creating it if necessary.
     pub(crate) fn create(dir: &Path) -> Result<Layout> {
-        fs::create_dir_all(dir).with_context(|| format!("cannot make the folder {}", dir.display()))?;
+        fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let layout = Layout::at(fs::canonicalize(dir)?)?;
         let empty = fs::read_dir(&layout.dir)?.next().is_none();
         ensure!(
             empty || layout.is_made() || layout.dir.join("mariadb").is_dir(),
-            "{} is neither empty nor a development cluster; choose another folder with --dir",
+            "{} is neither empty nor a development cluster; choose another directory with --dir",
             dir.display()
         );
         Ok(layout)
@@ -97,17 +98,17 @@ impl Layout {
                 let ours = link.uid() == nix::unistd::getuid().as_raw() && link.is_symlink();
                 ensure!(
                     ours && fs::read_link(&root)? == dir,
-                    "{} is in the way: it should be our link to {}; remove it",
+                    "{} exists but is not this user's symbolic link to {}; remove it",
                     root.display(),
                     dir.display()
                 );
             }
-            Err(e) => return Err(e).with_context(|| format!("cannot make the link {}", root.display())),
+            Err(e) => return Err(e).with_context(|| format!("cannot create the symbolic link {}", root.display())),
         }
         Ok(Layout { dir, root })
     }
 
-    /// Removes what lies outside the folder: the link for a long path.
+    /// Removes the symbolic link that shortens a long path. Nothing else is stored outside the directory.
     pub(crate) fn forget_link(&self) {
         if self.root != self.dir {
             let _ = fs::remove_file(&self.root);
@@ -118,17 +119,17 @@ impl Layout {
         self.path("ports.json").is_file()
     }
 
-    /// Whether the nodes run the database.
+    /// Returns whether the nodes run the database themselves.
     pub(crate) fn is_managed(&self) -> bool {
         self.ports().is_ok_and(|ports| ports.managed)
     }
 
-    /// A path in the folder, short enough for a socket.
+    /// Returns a path in the directory that is short enough for a socket.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
 
-    /// Data folder of a node.
+    /// Returns the data directory of a node.
     pub(crate) fn node(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
@@ -145,22 +146,22 @@ impl Layout {
         self.node(node).join("run/api.sock")
     }
 
-    /// Where the console answers users who may change nothing.
+    /// Returns the console's read-only socket, which serves viewers.
     pub(crate) fn readers_socket(&self, node: &str) -> PathBuf {
         self.node(node).join("run/read.sock")
     }
 
-    /// Marks a node as one that must not run.
+    /// Returns the marker file that keeps a node from running.
     pub(crate) fn down_mark(&self, node: &str) -> PathBuf {
         self.node(node).join("down")
     }
 
-    /// Marks a node that is a member of the cluster: its servers may start.
+    /// Returns the marker file that shows a node has joined the cluster, which allows its services to start.
     pub(crate) fn member_mark(&self, node: &str) -> PathBuf {
         self.node(node).join("member")
     }
 
-    /// While it is there this machine's own figures are sent to the cluster.
+    /// Returns the marker file that enables sending this machine's metrics to the cluster.
     pub(crate) fn feed_mark(&self) -> PathBuf {
         self.path("feed")
     }
@@ -169,20 +170,21 @@ impl Layout {
         let path = self.path("ports.json");
         let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let ports: Ports =
-            serde_json::from_str(&text).with_context(|| format!("cannot understand {}", path.display()))?;
+            serde_json::from_str(&text).with_context(|| format!("cannot parse {}", path.display()))?;
         if ports.version != VERSION {
-            bail!("{} has version {}, this program knows {VERSION}", path.display(), ports.version);
+            bail!("{} has format version {}, but only version {VERSION} is supported", path.display(), ports.version);
         }
         Ok(ports)
     }
 
-    /// A new cluster's nodes run the database themselves, or do not.
+    /// Records whether the nodes of a new cluster run the database themselves.
     pub(crate) fn choose_database(&self, managed: bool) -> Result<()> {
         let ports = Ports { version: VERSION, managed, ..Ports::default() };
         write_whole(&self.path("ports.json"), &serde_json::to_vec_pretty(&ports)?)
     }
 
-    /// Has ports for `count` nodes at least, keeping those that are there. Makes the nodes' folders.
+    /// Allocates ports for at least `count` nodes, keeping existing assignments, and creates the nodes'
+    /// directories.
     pub(crate) fn provide_ports(&self, count: usize) -> Result<Ports> {
         let mut ports = if self.is_made() { self.ports()? } else { Ports::default() };
         let before = ports.clone();
@@ -207,7 +209,7 @@ impl Layout {
         for node in &ports.nodes {
             for folder in ["run", "log"] {
                 let path = self.node(&node.name).join(folder);
-                fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
+                fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
             }
         }
         if ports != before {
@@ -216,7 +218,7 @@ impl Layout {
         Ok(ports)
     }
 
-    /// The password of the database account, made at first.
+    /// Returns the password of the database account, generating it on first use.
     pub(crate) fn database_password(&self) -> Result<String> {
         let path = self.path("db.password");
         if path.is_file() {
@@ -229,7 +231,7 @@ impl Layout {
     }
 }
 
-/// Writes a file so that a reader sees the old or the new one.
+/// Replaces a file atomically, so that readers see either the old or the new content.
 pub(crate) fn write_whole(path: &Path, content: &[u8]) -> Result<()> {
     let new = path.with_extension("new");
     fs::write(&new, content).with_context(|| format!("cannot write {}", new.display()))?;
@@ -242,7 +244,7 @@ fn random_hex() -> Result<String> {
     Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
 }
 
-/// Picks free ports, each once.
+/// Allocator that returns each free port at most once.
 struct Picker {
     taken: HashSet<u16>,
     next: u16,
@@ -256,7 +258,8 @@ impl Picker {
             .flat_map(|n| [n.cluster, n.spool, n.tentacle, n.console, n.gate])
             .chain([ports.sink])
             .collect();
-        // Two folders started at once begin at different places.
+        // Start at a different port in each process, so that two clusters created at the same time do not
+        // collide.
         let spread = std::process::id().wrapping_mul(97) % u32::from(PORTS.end - PORTS.start);
         Picker { taken, next: PORTS.start + u16::try_from(spread).unwrap_or(0) }
     }

@@ -1,5 +1,6 @@
-//! The private MariaDB of a development cluster: one server, one folder, reached by a unix socket only. As in a real
-//! cluster it has an administration account, with which the nodes make their own.
+//! The private MariaDB of a development cluster: one server in one directory, reachable only through a Unix
+//! socket. As in a production cluster, it has an administration account that the nodes use to create their
+//! own accounts.
 
 use super::layout::{Layout, write_whole};
 use anyhow::{Context, Result, bail};
@@ -34,20 +35,20 @@ pub(crate) fn log_file(layout: &Layout) -> PathBuf {
     folder(layout).join("log")
 }
 
-/// `mysql://localhost/elpis?socket=…`
+/// Returns the database URL, `mysql://localhost/elpis?socket=…`.
 pub(crate) fn url(layout: &Layout) -> String {
     socket_url(&socket(layout))
 }
 
-/// Makes data folder, settings and account where they are missing. The account is made anew at each start of the
-/// server, by a file: no password is ever on a command line.
+/// Creates the data directory if it is missing, and writes the configuration and the account script. The
+/// server runs that script at every start, so the password never appears on a command line.
 pub(crate) fn prepare(layout: &Layout) -> Result<()> {
     let folder = folder(layout);
     if !folder.join("data/mysql").is_dir() {
         install(&folder)?;
     }
     fs::create_dir_all(folder.join("tmp"))
-        .with_context(|| format!("cannot make {}/tmp", folder.display()))?;
+        .with_context(|| format!("cannot create {}/tmp", folder.display()))?;
     let password = layout.database_password()?;
     let accounts = format!(
         "CREATE USER IF NOT EXISTS '{USER}'@'localhost';\n\
@@ -62,7 +63,7 @@ pub(crate) fn prepare(layout: &Layout) -> Result<()> {
     write_whole(&folder.join("my.cnf"), settings(&folder).as_bytes())
 }
 
-/// Durable (a commit survives the loss of power), small, no network.
+/// Returns the server configuration: durable (commits survive a power loss), small, and without networking.
 fn settings(folder: &Path) -> String {
     let folder = folder.display();
     format!(
@@ -97,9 +98,9 @@ fn settings(folder: &Path) -> String {
 
 fn install(folder: &Path) -> Result<()> {
     let _ = fs::remove_dir_all(folder.join("data"));
-    fs::create_dir_all(folder.join("data")).with_context(|| format!("cannot make {}", folder.display()))?;
+    fs::create_dir_all(folder.join("data")).with_context(|| format!("cannot create {}", folder.display()))?;
     fs::set_permissions(folder, fs::Permissions::from_mode(0o700))?;
-    // Not /tmp: servers of other process namespaces would take each other's temporary tables.
+    // Avoid /tmp: servers in different PID namespaces would overwrite each other's temporary tables.
     fs::create_dir_all(folder.join("tmp"))?;
     let user = user_name()?;
     let mut command = Command::new(program("mariadb-install-db")?);
@@ -122,7 +123,7 @@ fn install(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The command that runs the server.
+/// Returns the program and arguments that run the server.
 pub(crate) fn command(layout: &Layout) -> Result<(PathBuf, Vec<String>)> {
     let mut arguments = vec![format!("--defaults-file={}", folder(layout).join("my.cnf").display())];
     if nix::unistd::geteuid().is_root() {
@@ -131,17 +132,17 @@ pub(crate) fn command(layout: &Layout) -> Result<(PathBuf, Vec<String>)> {
     Ok((program("mariadbd")?, arguments))
 }
 
-/// Waits until the server greets on its socket: then its accounts are there.
+/// Waits until the server sends its handshake on the socket, which means that its accounts exist.
 pub(crate) fn wait_ready(layout: &Layout, limit: Duration) -> Result<()> {
     let begin = Instant::now();
     while !greets(&socket(layout)) {
         let keeper = super::supervisor::pid_file(layout);
         if super::process::find(&keeper, &layout.path("")).is_none() {
-            bail!("the cluster was stopped from elsewhere while it started");
+            bail!("the cluster was stopped by another process while it was starting");
         }
         if begin.elapsed() > limit {
             bail!(
-                "MariaDB did not start within {} s; its log is {}:\n{}",
+                "MariaDB did not start within {} s; last lines of {}:\n{}",
                 limit.as_secs(),
                 log_file(layout).display(),
                 super::tail(&log_file(layout), 8)
@@ -152,7 +153,7 @@ pub(crate) fn wait_ready(layout: &Layout, limit: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Protocol version 10 at the fifth byte of the greeting.
+/// Returns whether the server sends a handshake, whose fifth byte is protocol version 10.
 fn greets(socket: &Path) -> bool {
     let Ok(mut stream) = UnixStream::connect(socket) else { return false };
     let mut greeting = [0; 5];

@@ -1,5 +1,5 @@
-//! Processes of the cluster by their pid files. A pid counts only when the command line of the process names our
-//! folder: a stale file must not hit a stranger.
+//! Finds the cluster's processes by their PID files. A PID is trusted only if the process's command line
+//! contains the cluster's directory, so a stale file never causes an unrelated process to be signalled.
 
 use anyhow::{Context, Result};
 use nix::errno::Errno;
@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// What a process does.
+/// Run state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
     Runs,
@@ -24,7 +24,8 @@ pub(crate) struct Process {
     pub(crate) condition: Condition,
 }
 
-/// The process of a pid file, when it runs and its command line has an argument at or under `folder`.
+/// Returns the process named by a PID file, if it is alive and one of its arguments is `dir` or a path below
+/// it.
 pub(crate) fn find(pid_file: &Path, folder: &Path) -> Option<Process> {
     let pid: i32 = fs::read_to_string(pid_file).ok()?.trim().parse().ok().filter(|pid| *pid > 1)?;
     let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
@@ -42,7 +43,7 @@ pub(crate) fn find(pid_file: &Path, folder: &Path) -> Option<Process> {
     }
 }
 
-/// Sends a signal; a process that has just ended is no error.
+/// Sends a signal. It is not an error if the process has already exited.
 pub(crate) fn signal(pid: i32, signal: Signal) -> Result<()> {
     match kill(Pid::from_raw(pid), signal) {
         Ok(()) | Err(Errno::ESRCH) => Ok(()),
@@ -50,7 +51,7 @@ pub(crate) fn signal(pid: i32, signal: Signal) -> Result<()> {
     }
 }
 
-/// Waits until none of the pid files' processes runs; false = time is up.
+/// Waits until all processes named by the PID files have exited. Returns false on timeout.
 pub(crate) fn wait_gone(files: &[(PathBuf, PathBuf)], limit: Duration) -> bool {
     let begin = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! `elpis dev remove`: stops a development cluster and deletes its folder, and nothing but such a folder.
+//! `elpis dev remove`: stops a development cluster and deletes its directory. Any other directory is refused.
 
 use super::layout::Layout;
 use super::{control, supervisor};
@@ -9,20 +9,20 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Names the cluster; deleted last, so that a removal that was broken off can be repeated.
+/// File that identifies a cluster directory. It is deleted last, so an interrupted removal can be repeated.
 const MARKER: &str = "ports.json";
 const LET_GO: Duration = Duration::from_secs(2);
 
 pub(crate) fn remove(dir: &Path) -> Result<()> {
     if fs::symlink_metadata(dir).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound) {
-        output::line(&format!("nothing to delete: there is no {}", dir.display()));
+        output::line(&format!("nothing to delete: {} does not exist", dir.display()));
         return Ok(());
     }
-    let refused = || format!("{} is left alone, nothing in it was touched", dir.display());
+    let refused = || format!("refusing to delete {}; nothing was changed", dir.display());
     let layout = Layout::open(dir).with_context(refused)?;
-    // A file of that name alone is not enough: it has to be our list of nodes.
+    // The file name alone is not enough: the file must contain a valid list of nodes.
     if layout.ports().with_context(refused)?.nodes.is_empty() {
-        bail!("{}: its {MARKER} names no node", refused());
+        bail!("{}: its {MARKER} lists no nodes", refused());
     }
     control::down(&layout)?;
     let layout = Layout::open(dir)?;
@@ -30,9 +30,9 @@ pub(crate) fn remove(dir: &Path) -> Result<()> {
     let lock = loop {
         match supervisor::lock(&layout)? {
             Some(lock) => break lock,
-            // The one that was stopped lets go when its process has ended.
+            // The stopped supervisor releases the lock only when its process has exited.
             None if begin.elapsed() < LET_GO => sleep(Duration::from_millis(20)),
-            None => bail!("{} has just been started again; try once more", dir.display()),
+            None => bail!("the cluster in {} was just restarted; try again", dir.display()),
         }
     };
     let done = delete(&layout.dir);
@@ -44,13 +44,13 @@ pub(crate) fn remove(dir: &Path) -> Result<()> {
 }
 
 fn delete(dir: &Path) -> Result<()> {
-    let failed = |path: &Path| format!("cannot delete {}; delete it by hand", path.display());
+    let failed = |path: &Path| format!("cannot delete {}; delete it manually", path.display());
     for entry in fs::read_dir(dir).with_context(|| failed(dir))? {
         let (path, kind) = entry.and_then(|e| Ok((e.path(), e.file_type()?))).with_context(|| failed(dir))?;
         if path.file_name().is_some_and(|name| name == MARKER) {
             continue;
         }
-        // A link is deleted, not what it points to.
+        // Delete a symbolic link itself, not its target.
         let gone = if kind.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
         gone.with_context(|| failed(&path))?;
     }
@@ -68,11 +68,11 @@ mod tests {
         let letter = dir.path().join("letter.txt");
         fs::write(&letter, "dear").unwrap();
         let why = format!("{:#}", remove(dir.path()).unwrap_err());
-        assert!(why.contains("left alone") && why.contains("no development cluster"), "{why}");
+        assert!(why.contains("refusing to delete") && why.contains("no development cluster"), "{why}");
         for foreign in ["{}", r#"{"version":1,"sink":1,"nodes":[]}"#, "not ours"] {
             fs::write(dir.path().join(MARKER), foreign).unwrap();
             let why = format!("{:#}", remove(dir.path()).unwrap_err());
-            assert!(why.contains("left alone"), "{why}");
+            assert!(why.contains("refusing to delete"), "{why}");
         }
         assert!(letter.is_file());
         remove(&dir.path().join("nowhere")).unwrap();
@@ -89,7 +89,7 @@ mod tests {
         std::os::unix::fs::symlink(&other, ours.join("link")).unwrap();
         remove(&ours).unwrap();
         assert!(!ours.exists() && other.join("letter.txt").is_file());
-        assert!(!layout.path("").exists(), "the short name is gone, too");
+        assert!(!layout.path("").exists(), "the short symbolic link must be removed too");
         remove(&ours).unwrap();
     }
 }

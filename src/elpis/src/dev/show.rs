@@ -1,4 +1,5 @@
-//! What runs in a development cluster, as a table and as shell lines.
+//! `elpis dev status` and `elpis dev env`: the state of a development cluster as a table or as shell
+//! variables.
 
 use super::layout::{Layout, local};
 use super::process::{self, Condition};
@@ -7,7 +8,7 @@ use crate::output;
 use anyhow::Result;
 use serde_json::{Value, json};
 
-/// Processes with their conditions: `up`, `paused`, `down`.
+/// Prints each process with its state: `up`, `paused` or `down`.
 pub(crate) fn status(layout: &Layout, as_json: bool) -> Result<()> {
     let mut nodes = Vec::new();
     let mut rows =
@@ -37,7 +38,7 @@ pub(crate) fn status(layout: &Layout, as_json: bool) -> Result<()> {
             "nodes": Value::Array(nodes),
         }));
     } else {
-        output::print(&output::table(&["node", "process", "state", "pid"], &rows, "nothing"));
+        output::print(&output::table(&["node", "process", "state", "pid"], &rows, "no processes"));
     }
     Ok(())
 }
@@ -51,7 +52,7 @@ fn row(node: &str, name: &str, found: Option<process::Process>) -> Vec<String> {
     vec![node.to_owned(), name.to_owned(), state.to_owned(), pid]
 }
 
-/// Shell lines: `eval "$(elpis dev env)"`.
+/// Prints shell variable assignments, for use with `eval "$(elpis dev env)"`.
 pub(crate) fn env(layout: &Layout) -> Result<()> {
     let mut lines = vec![("ELPIS_DEV_DIR".to_owned(), layout.dir.display().to_string())];
     let ports = layout.ports()?;
@@ -59,7 +60,7 @@ pub(crate) fn env(layout: &Layout) -> Result<()> {
     lines.push(("ELPIS_SINK".into(), local(ports.sink).to_string()));
     lines.push(("ELPIS_ADMIN_PASSWORD_FILE".into(), layout.dir.join("admin.password").display().to_string()));
     let (socket, user) = match layout.is_managed() {
-        // The first node's gate leads to the primary, wherever that is.
+        // The first node's database proxy forwards to the primary, wherever it runs.
         true => (layout.node("n1").join("run/gate/db.sock"), elpis_cluster::agent::database::ADMIN),
         false => (mariadb::socket(layout), mariadb::USER),
     };
@@ -87,7 +88,7 @@ pub(crate) fn env(layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-/// A word of the shell.
+/// Quotes a value as a single shell word.
 fn quoted(value: &str) -> String {
     if value.bytes().all(|b| b.is_ascii_alphanumeric() || b"/.:_-".contains(&b)) {
         return value.to_owned();

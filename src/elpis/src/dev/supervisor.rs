@@ -1,6 +1,8 @@
-//! The process that keeps the cluster's processes running: starts them, restarts those that end, stops all at the end.
+//! The process supervisor of a development cluster: starts the processes, restarts those that exit, and stops
+//! them all on shutdown.
 //!
-//! It decides nothing about the cluster. A node marked down stays down; a node's servers start once it is a member.
+//! It makes no cluster decisions. A node that is marked down stays down, and a node's services start only
+//! after it has joined.
 
 use super::layout::{Layout, NodePorts, local};
 use super::{mariadb, process};
@@ -20,32 +22,34 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Processes of a node, in start order. Nobody gives it virtual addresses: its machine has none to spare.
+/// Returns the names of a node's processes in start order. The VIP manager is omitted, because a development
+/// machine has no spare IP addresses.
 pub(crate) fn processes() -> impl Iterator<Item = &'static str> {
     let servers = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
     std::iter::once("node").chain(servers.map(Role::as_str))
 }
-/// A node's database server, started by its node agent.
+/// Process name of a node's database server, which the node daemon starts.
 pub(crate) const MARIADBD: &str = "mariadbd";
-/// Those of a node: of the main database, and of the history database.
+/// Process names of a node's database servers: the main database and the history database.
 pub(crate) const COPIES: [&str; 2] = [MARIADBD, DatabaseKind::History.server()];
-/// Memory for the pages of a node's database: several nodes share a machine.
+/// Buffer pool size of each node's database in MiB. It is small because several nodes share one machine.
 const DATABASE_MIB: u32 = 256;
-/// And a disk.
+/// Reserved disk space of each node's database in MiB. It is small because the nodes share one disk.
 const RESERVE_MIB: u32 = 32;
-/// How often marks and ports are looked at.
+/// Interval at which the marker files and `ports.json` are polled.
 const LOOK: Duration = Duration::from_millis(50);
-/// First pause before a restart; doubled while the process keeps ending at once.
+/// Initial delay before a restart. It doubles while the process keeps exiting immediately.
 const PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// A process that lived this long did not crash at once.
+/// Uptime after which a process counts as stable, which resets the restart delay.
 const LIVED: Duration = Duration::from_secs(5);
-/// Time for an orderly end.
+/// Time allowed for a graceful shutdown.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// A larger log is moved to `.1`.
+/// Size above which a log is rotated to `.1`.
 const LARGEST_LOG: u64 = 32 << 20;
 
-/// Held by the supervisor while it runs: `None` = another one runs in this folder.
+/// Acquires the lock that the supervisor holds while it runs. Returns `None` if a supervisor is already
+/// running in this directory.
 pub(crate) fn lock(layout: &Layout) -> Result<Option<File>> {
     let path = layout.path("supervisor.lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
@@ -65,10 +69,10 @@ pub(crate) fn feed_pid_file(layout: &Layout) -> PathBuf {
     layout.path("feed.pid")
 }
 
-/// Runs until SIGTERM.
+/// Runs the supervisor until it receives SIGTERM.
 pub(crate) async fn run(layout: Layout) -> Result<()> {
-    let Some(_lock) = lock(&layout)? else { bail!("another supervisor runs in {}", layout.dir.display()) };
-    // Away from the terminal: Ctrl-C is for the one who started us.
+    let Some(_lock) = lock(&layout)? else { bail!("another supervisor is already running in {}", layout.dir.display()) };
+    // Detach from the terminal, so that Ctrl-C reaches only the parent process.
     let _ = nix::unistd::setsid();
     let mut terminate = signal(SignalKind::terminate())?;
     fs::write(pid_file(&layout), std::process::id().to_string())?;
@@ -113,12 +117,12 @@ pub(crate) async fn run(layout: Layout) -> Result<()> {
     end_copies(&layout).await;
     let _ = fs::remove_file(pid_file(&layout));
     match ended {
-        Some(Err(e)) => Err(e).context("the keeper of MariaDB failed"),
+        Some(Err(e)) => Err(e).context("the task that supervises MariaDB failed"),
         _ => Ok(()),
     }
 }
 
-/// The nodes' database servers, once nobody starts them any more.
+/// Stops the nodes' database servers. The node daemons must have exited, or they would restart them.
 async fn end_copies(layout: &Layout) {
     let nodes = layout.ports().map(|ports| ports.nodes).unwrap_or_default();
     let of =
@@ -127,7 +131,7 @@ async fn end_copies(layout: &Layout) {
     for order in [Signal::SIGTERM, Signal::SIGCONT, Signal::SIGKILL] {
         for found in files.iter().filter_map(|(file, folder)| process::find(file, folder)) {
             if let Err(error) = process::signal(found.pid, order) {
-                tracing::warn!(%error, "cannot end a database server");
+                tracing::warn!(%error, "cannot stop a database server");
             }
         }
         let begin = Instant::now();
@@ -138,7 +142,7 @@ async fn end_copies(layout: &Layout) {
     }
 }
 
-/// On every loopback address, so that there may be thousands of targets; on no other network.
+/// Listens on every loopback address, which allows thousands of check targets, but on no other interface.
 fn listen(port: u16) -> std::io::Result<TcpListener> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -150,7 +154,7 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
     socket.listen(1024)
 }
 
-/// Takes connections and closes them: a target for checks.
+/// Accepts connections and closes them, as a target for checks.
 async fn sink(listener: std::io::Result<TcpListener>) {
     match listener {
         Ok(listener) => loop {
@@ -158,11 +162,11 @@ async fn sink(listener: std::io::Result<TcpListener>) {
                 sleep(LOOK).await;
             }
         },
-        Err(error) => tracing::warn!(%error, "no target for checks: its port is taken"),
+        Err(error) => tracing::warn!(%error, "cannot start the target for checks: its port is in use"),
     }
 }
 
-/// What is stopped together: servers, then node agents, then the database.
+/// Groups of processes in shutdown order: services, then node daemons, then the database.
 #[derive(Default)]
 struct Stages {
     servers: Stage,
@@ -219,9 +223,10 @@ impl Stages {
     }
 }
 
-/// This program's file; it may have been replaced by a newer build meanwhile, which is then what starts.
+/// Returns the path of this executable. If a newer build has replaced the file, the path refers to that
+/// build.
 pub(crate) fn own_program() -> Result<PathBuf> {
-    let path = std::env::current_exe().context("cannot find this program's own file")?;
+    let path = std::env::current_exe().context("cannot determine the path of this executable")?;
     let text = path.to_string_lossy();
     Ok(text.strip_suffix(" (deleted)").map_or_else(|| path.clone(), PathBuf::from))
 }
@@ -266,15 +271,15 @@ fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Vec<String> {
     std::iter::once(name.to_owned()).chain(options).collect()
 }
 
-/// Keeps one process running.
+/// A process that is restarted whenever it exits.
 struct Keeper {
     program: PathBuf,
     arguments: Vec<String>,
     pid_file: PathBuf,
     log: PathBuf,
-    /// Starts only while this file is there.
+    /// Marker file that must exist for the process to start.
     needs: Option<PathBuf>,
-    /// Does not start while this file is there.
+    /// Marker file that prevents the process from starting.
     refuses: Option<PathBuf>,
 }
 
@@ -290,14 +295,15 @@ impl Keeper {
             let begin = Instant::now();
             match self.spawn() {
                 Ok(mut child) => {
-                    // A kill order that came between the look and the start has not seen this process.
+                    // A kill command that arrived between the marker check and the spawn has missed this
+                    // process.
                     if self.refused() {
                         let _ = child.start_kill();
                     }
                     tokio::select! {
                         ended = child.wait() => {
                             let ended = ended.map(|status| status.to_string()).unwrap_or_default();
-                            tracing::info!(process = %self.pid_file.display(), %ended, "process ended");
+                            tracing::info!(process = %self.pid_file.display(), %ended, "process exited");
                         }
                         () = stop.cancelled() => {
                             end(&mut child).await;
@@ -307,7 +313,7 @@ impl Keeper {
                     }
                     let _ = fs::remove_file(&self.pid_file);
                 }
-                Err(error) => tracing::warn!(program = %self.program.display(), %error, "cannot start"),
+                Err(error) => tracing::warn!(program = %self.program.display(), %error, "cannot start a process"),
             }
             if begin.elapsed() > LIVED || self.refused() {
                 pause = PAUSE;
@@ -350,12 +356,13 @@ fn turn_log(log: &Path) {
     }
 }
 
-/// SIGTERM, and SIGKILL when that is not obeyed. A paused process is let go on first.
+/// Stops a child with SIGTERM, followed by SIGKILL after a timeout. A paused process is resumed so that it
+/// can handle the signal.
 async fn end(child: &mut Child) {
     if let Some(pid) = child.id().and_then(|pid| i32::try_from(pid).ok()) {
         for order in [Signal::SIGTERM, Signal::SIGCONT] {
             if let Err(error) = process::signal(pid, order) {
-                tracing::warn!(%error, "cannot end a process");
+                tracing::warn!(%error, "cannot stop a process");
             }
         }
     }
@@ -385,7 +392,7 @@ mod tests {
             let text = fs::read_to_string(dir.join("p.pid")).unwrap_or_default();
             match text.parse() {
                 Ok(pid) if pid != not => return pid,
-                _ => assert!(begin.elapsed() < Duration::from_secs(10), "no process"),
+                _ => assert!(begin.elapsed() < Duration::from_secs(10), "the process did not start"),
             }
             sleep(Duration::from_millis(5)).await;
         }

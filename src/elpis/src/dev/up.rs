@@ -1,4 +1,4 @@
-//! `elpis dev up`: from an empty folder, or one that was stopped, to a cluster that works.
+//! `elpis dev up`: creates a development cluster in an empty directory, or restarts a stopped one.
 
 use super::layout::{Layout, NodePorts, Ports, local};
 use super::{control, mariadb, process, supervisor, tail};
@@ -17,11 +17,11 @@ use tokio::time::sleep;
 
 const FIRST_NODES: usize = 3;
 const LOOK: Duration = Duration::from_millis(50);
-/// Time for MariaDB, and for a node agent.
+/// Startup timeouts for MariaDB and for a node daemon.
 const DATABASE: Duration = Duration::from_secs(30);
 const AGENT: Duration = Duration::from_secs(20);
 
-/// Lines with the seconds since the begin.
+/// Prints progress messages, prefixed with the elapsed seconds.
 pub(crate) struct Steps {
     begin: Instant,
 }
@@ -54,7 +54,7 @@ pub(crate) fn up(layout: &Layout, options: &Up) -> Result<()> {
     control::down(layout)
 }
 
-/// Until the cluster is ready; what runs already is used.
+/// Starts the cluster and waits until it is ready. Processes that are already running are reused.
 pub(crate) fn bring_up(
     layout: &Layout,
     options: &Up,
@@ -68,7 +68,7 @@ pub(crate) fn bring_up(
         control::end_orphans(layout)?;
     }
     if !running {
-        steps.say(if fresh { "making the cluster's folder" } else { "starting what is there" });
+        steps.say(if fresh { "creating the cluster directory" } else { "starting the existing cluster" });
         if fresh {
             layout.choose_database(!options.one_database)?;
         }
@@ -78,7 +78,7 @@ pub(crate) fn bring_up(
     }
     let ports = layout.provide_ports(asked)?;
     if options.feed {
-        fs::write(layout.feed_mark(), "").context("cannot switch the feed on")?;
+        fs::write(layout.feed_mark(), "").context("cannot enable the metrics feed")?;
     } else if !running {
         let _ = fs::remove_file(layout.feed_mark());
     }
@@ -88,13 +88,13 @@ pub(crate) fn bring_up(
     }
     if !ports.managed {
         mariadb::wait_ready(layout, DATABASE)?;
-        steps.say("MariaDB is up (one server outside the nodes: its availability is not the cluster's)");
+        steps.say("MariaDB is up (a single external server, so the database is not highly available)");
     }
     runtime.block_on(form(layout, &ports, steps, Duration::from_secs(options.within.into())))?;
     Ok(ports)
 }
 
-/// A port that another program took while the cluster was down is named before anything starts.
+/// Fails before anything starts if another program took one of the ports while the cluster was down.
 fn check_ports(ports: &Ports) -> Result<()> {
     for node in &ports.nodes {
         for (what, port) in [
@@ -102,12 +102,12 @@ fn check_ports(ports: &Ports) -> Result<()> {
             ("spool", node.spool),
             ("Tentacle", node.tentacle),
             ("console", node.console),
-            ("database gate", node.gate),
+            ("database proxy", node.gate),
         ] {
             if let Err(e) = std::net::TcpListener::bind(local(port)) {
                 bail!(
-                    "the {what} port of {} ({}) cannot be used: {e}; `ss -ltnp` shows who has it: end that program, \
-                     or start anew in another --dir",
+                    "cannot use the {what} port of {} ({}): {e}; find the process that uses it with \
+                     `ss -ltnp` and stop it, or create a new cluster with another --dir",
                     node.name,
                     local(port)
                 );
@@ -132,24 +132,25 @@ fn start_supervisor(layout: &Layout) -> Result<()> {
     let begin = Instant::now();
     while process::find(&supervisor::pid_file(layout), &layout.path("")).is_none() {
         if let Some(status) = child.try_wait()? {
-            bail!("the supervisor ended ({status}):\n{}", tail(&path, 5));
+            bail!("the supervisor exited ({status}):\n{}", tail(&path, 5));
         }
         if begin.elapsed() > AGENT {
-            bail!("the supervisor does not start; see {}", path.display());
+            bail!("the supervisor did not start; see {}", path.display());
         }
         std::thread::sleep(LOOK);
     }
     Ok(())
 }
 
-/// Database schema, cluster of one, the other nodes, servers.
+/// Creates the database schema, initializes the cluster on the first node, joins the other nodes and waits
+/// for the services.
 async fn form(layout: &Layout, ports: &Ports, steps: &Steps, within: Duration) -> Result<()> {
     let wanted: Vec<&NodePorts> =
         ports.nodes.iter().filter(|node| !layout.down_mark(&node.name).exists()).collect();
     if !ports.managed {
         let password = layout.database_password()?;
         crate::operate::database::migrate(&mariadb::url(layout), mariadb::USER, password).await?;
-        steps.say("the database has its schema");
+        steps.say("the database schema is up to date");
     }
     for (index, node) in wanted.iter().enumerate() {
         let state = wait_agent(layout, node).await?;
@@ -175,11 +176,11 @@ async fn wait_agent(layout: &Layout, node: &NodePorts) -> Result<String> {
             Ok(status) if status["state"] != "joining" => {
                 return Ok(status["state"].as_str().unwrap_or("member").to_owned());
             }
-            Ok(_) if begin.elapsed() > AGENT => bail!("{} does not finish joining", node.name),
+            Ok(_) if begin.elapsed() > AGENT => bail!("{} did not finish joining", node.name),
             Err(e) if begin.elapsed() > AGENT => {
                 let log = layout.node(&node.name).join("log/node.log");
                 bail!(
-                    "the node agent of {} does not answer: {e:#}; end of {}:\n{}",
+                    "the node daemon of {} is not responding: {e:#}; last lines of {}:\n{}",
                     node.name,
                     log.display(),
                     tail(&log, 5)
@@ -205,7 +206,7 @@ async fn init(layout: &Layout, node: &NodePorts) -> Result<()> {
 
 async fn join(layout: &Layout, ports: &Ports, node: &NodePorts) -> Result<()> {
     let member =
-        ports.nodes.iter().find(|n| layout.member_mark(&n.name).exists()).context("no member to join")?;
+        ports.nodes.iter().find(|n| layout.member_mark(&n.name).exists()).context("there is no cluster member to join through")?;
     let member = Cluster::of(layout.clone(), Some(member.name.clone()));
     let offer = patient(&member, Method::POST, "/v1/cluster/add-node", &json!({})).await?;
     let joiner = Cluster::of(layout.clone(), Some(node.name.clone()));
@@ -214,7 +215,7 @@ async fn join(layout: &Layout, ports: &Ports, node: &NodePorts) -> Result<()> {
     orders::follow_join(&joiner, |_, _| {}).await.with_context(|| format!("{} could not join", node.name))
 }
 
-/// Repeats an order that a cluster without a master refuses.
+/// Sends a request, and retries on errors because the cluster rejects it while there is no master.
 async fn patient(cluster: &Cluster, method: Method, path: &str, body: &Value) -> Result<Value> {
     let begin = Instant::now();
     loop {
@@ -226,7 +227,7 @@ async fn patient(cluster: &Cluster, method: Method, path: &str, body: &Value) ->
     }
 }
 
-/// Waits until all shards are owned and every server of every node is up.
+/// Waits until all shards are owned and every service of every node is up.
 async fn wait_ready(layout: &Layout, wanted: &[&NodePorts], steps: &Steps, within: Duration) -> Result<()> {
     let cluster = Cluster::of(layout.clone(), None);
     let begin = Instant::now();
@@ -254,22 +255,23 @@ async fn wait_ready(layout: &Layout, wanted: &[&NodePorts], steps: &Steps, withi
         }
         sleep(LOOK * 2).await;
     }
-    steps.say("every shard has an owner, every server is up, every API answers");
+    steps.say("all shards have an owner, all services are up, and all APIs respond");
     Ok(())
 }
 
-/// A node whose API has not got into the database yet: who is told that all is ready would be refused there.
+/// Returns the error of the first node whose API cannot query the database yet. Reporting the cluster as
+/// ready before then would let the user's first request fail.
 async fn silent(layout: &Layout, wanted: &[&NodePorts]) -> Option<String> {
     for node in wanted {
         let asked = Cluster::of(layout.clone(), Some(node.name.clone()));
         if let Err(e) = asked.api(Method::GET, "/api/v1/agents", None).await {
-            return Some(format!("the API of {}: {e:#}", node.name));
+            return Some(format!("API of {}: {e:#}", node.name));
         }
     }
     None
 }
 
-/// What is not ready yet.
+/// Returns the first reason why the cluster is not ready, or `None` if it is.
 fn missing(status: &Value, wanted: &[&NodePorts]) -> Option<String> {
     let (owned, total) = (status["shards"]["owned"].as_u64(), status["shards"]["total"].as_u64());
     if status["master"].is_null() {
@@ -284,22 +286,22 @@ fn missing(status: &Value, wanted: &[&NodePorts]) -> Option<String> {
     }
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
     if !database["primary"].is_null() && wanted.len() > 1 && database["mode"] != "sync" {
-        return Some("no second copy of the database yet".into());
+        return Some("the database has no replica yet".into());
     }
     for node in wanted {
         let Some(seen) = nodes.iter().find(|n| n["name"] == node.name.as_str()) else {
             return Some(format!("{} is not in the cluster yet", node.name));
         };
-        // A primary and two that acknowledge: what comes beyond may take its time.
+        // A primary and two semi-synchronous replicas are enough. Further replicas may catch up later.
         let copies = seen["database"]["in_s"] == true || seen["database"]["main"] == "primary";
         let enough = database["ack_set"].as_array().is_some_and(|set| set.len() >= 2);
         if seen["database"].is_object() && !copies && !enough {
-            return Some(format!("{} has no whole copy of the database yet", node.name));
+            return Some(format!("{} has no complete database replica yet", node.name));
         }
         for (service, state) in seen["services"].as_object().into_iter().flatten() {
             if state != "up" {
                 return Some(format!(
-                    "{service} of {} is {}",
+                    "{service} on {} is {}",
                     node.name,
                     state.as_str().unwrap_or("unknown")
                 ));
@@ -313,7 +315,7 @@ fn goodbye(layout: &Layout, ports: &Ports, detach: bool) {
     let dir = layout.dir.display();
     let mut text = String::from("\n");
     for node in &ports.nodes {
-        text.push_str(&format!("  console of {}  https://{}/\n", node.name, local(node.console)));
+        text.push_str(&format!("  console on {}  https://{}/\n", node.name, local(node.console)));
     }
     if layout.path("admin.password").is_file() {
         text.push_str(&format!("  sign in as admin; the password is in {dir}/admin.password\n"));
@@ -327,7 +329,7 @@ fn goodbye(layout: &Layout, ports: &Ports, detach: bool) {
     output::print(&text);
 }
 
-/// Until Ctrl-C, SIGTERM, or the end of the supervisor.
+/// Waits for Ctrl-C, SIGTERM or the exit of the supervisor.
 async fn stay(layout: &Layout) -> Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
@@ -338,7 +340,7 @@ async fn stay(layout: &Layout) -> Result<()> {
             () = sleep(LOOK * 10) => {}
         }
         if process::find(&supervisor::pid_file(layout), &layout.path("")).is_none() {
-            output::line("the cluster was stopped from elsewhere");
+            output::line("the cluster was stopped by another process");
             return Ok(());
         }
     }

@@ -1,4 +1,5 @@
-//! Who is told of problems, and who has them.
+//! `elpis alert`, `elpis problem` and `elpis downtime`: alert rules, notification channels, acknowledgements
+//! and downtimes.
 
 use super::monitor::{done, encoded, list};
 use super::{change, time};
@@ -12,7 +13,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often it looks whether a test message has arrived.
+/// Interval at which the delivery status of test notifications is polled.
 const LOOK: Duration = Duration::from_millis(300);
 
 pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Result<()> {
@@ -20,7 +21,7 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
     match order {
         Alert::Setup { settings } => {
             let made = cluster.api(Method::POST, &path("setup"), Some(&change::wanted(&settings)?)).await?;
-            let text = format!("alerts go by {}; `elpis alert test` sends a message", names(&made["ways"]));
+            let text = format!("alerts will be sent to {}; `elpis alert test` sends a test notification", names(&made["ways"]));
             done(scope, &made, &text);
         }
         Alert::Test { way, wait } => test(cluster, scope, way, wait).await?,
@@ -37,10 +38,10 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
                 "priority",
                 "disabled",
             ];
-            list(scope, &rules, &head, "no rules yet; `elpis alert setup` makes the first ones");
+            list(scope, &rules, &head, "no alert rules yet; `elpis alert setup` creates the default rules");
             for rule in rules.as_array().into_iter().flatten().filter(|rule| rule["error"].is_string()) {
                 eprintln!(
-                    "warning: the rule {} never fires; correct its condition: {}",
+                    "warning: rule {} will never fire; correct its condition: {}",
                     cell(rule, "name"),
                     cell(rule, "error")
                 );
@@ -57,7 +58,7 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
         }
         Alert::Compounds => {
             let compounds = cluster.api(Method::GET, &path("compounds"), None).await?;
-            let none = "no compound alerts; `elpis alert compound set --help` shows how to make one";
+            let none = "no compound alerts; `elpis alert compound set --help` shows how to create one";
             list(scope, &compounds, &["name", "agent", "when", "module"], none);
         }
         Alert::Compound(AlertCompound::Set { name, settings }) => {
@@ -76,7 +77,7 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
                 scope,
                 &ways,
                 &["name", "to", "on_call", "service", "otherwise", "hours", "per_minute", "disabled"],
-                "no ways yet; `elpis alert setup` makes one",
+                "no notification channels yet; `elpis alert setup` creates one",
             );
         }
         Alert::Commands => {
@@ -94,7 +95,7 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
         }
         Alert::Way(AlertWay::Delete { name }) => {
             let gone = cluster.api(Method::DELETE, &path(&format!("ways/{}", encoded(&name))), None).await?;
-            done(scope, &gone, &format!("way {name} deleted"));
+            done(scope, &gone, &format!("channel {name} deleted"));
         }
         Alert::Delivery { settings } => {
             let wanted = change::wanted(&settings)?;
@@ -112,17 +113,17 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
             let messages =
                 cluster.api(Method::GET, &path(&format!("messages?limit={limit}{state}")), None).await?;
             let head = ["id", "way", "kind", "agent", "module", "status", "state", "sent", "result"];
-            list(scope, &with_times(messages, scope), &head, "nothing was sent yet");
+            list(scope, &with_times(messages, scope), &head, "no notifications yet");
         }
         Alert::Message(order) => {
             let (id, act, said) = match order {
                 AlertMessage::Resend { id } => {
-                    (id, "resend", "is sent again; `elpis alert messages` says how it went")
+                    (id, "resend", "will be resent; `elpis alert notification list` shows its status")
                 }
                 AlertMessage::Dismiss { id } => (id, "dismiss", "dismissed"),
             };
             let answer = cluster.api(Method::POST, &path(&format!("messages/{id}/{act}")), None).await?;
-            done(scope, &answer, &format!("message {id} {said}"));
+            done(scope, &answer, &format!("notification {id} {said}"));
         }
         Alert::Status { module } => {
             let mut alerts =
@@ -147,18 +148,20 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
             done(
                 scope,
                 &response,
-                &format!("rule {rule} fired; `elpis alert messages` shows the status of its notifications"),
+                &format!("rule {rule} fired; `elpis alert notification list` shows the status of its \
+                 notifications"),
             );
         }
         Alert::Who { module } => {
             let who = cluster.api(Method::GET, &format!("/api/v1/modules/{module}/who"), None).await?;
-            list(scope, &who, &["rule", "when", "way", "after_s"], "nobody: no rule covers this module");
+            list(scope, &who, &["rule", "when", "way", "after_s"], "no recipients: no rule applies to this module");
         }
     }
     Ok(())
 }
 
-/// Milliseconds as people read them.
+/// Adds a formatted `sent` time to each notification. In tables, a grouped notification shows its number of
+/// modules.
 fn with_times(mut messages: Value, scope: &Scope) -> Value {
     for message in messages.as_array_mut().into_iter().flatten() {
         message["sent"] = time::show_ms(message["sent_ms"].as_i64().unwrap_or(0)).into();
@@ -169,7 +172,7 @@ fn with_times(mut messages: Value, scope: &Scope) -> Value {
     messages
 }
 
-/// Prints a table without shortening its cells. Results and errors end with what the reader has to do.
+/// Prints a table without truncating its cells, because results and errors end with what the user has to do.
 fn list_in_full(scope: &Scope, rows: &Value, fields: &[&str], if_empty: &str) {
     if scope.json {
         return output::json(rows);
@@ -200,11 +203,11 @@ async fn test(cluster: &Cluster, scope: &Scope, way: Option<String>, wait: u32) 
         }
         sleep(LOOK).await;
     };
-    list_in_full(scope, &json!(results), &["way", "state", "result"], "the message is not there any more");
+    list_in_full(scope, &json!(results), &["way", "state", "result"], "the test notification no longer exists");
     let arrived = results.iter().filter(|one| one["state"] == "sent").count();
     ensure!(
         arrived == results.len() && arrived > 0,
-        "{} of {} test messages did not arrive; those that wait are tried again",
+        "{} of {} test notifications were not delivered; pending ones will be retried",
         results.len() - arrived,
         results.len()
     );
@@ -257,7 +260,7 @@ pub(super) async fn problem(cluster: &Cluster, scope: &Scope, order: Problem) ->
                 "suppressed_by",
                 "told",
             ];
-            list(scope, &problems, &head, "nothing is broken");
+            list(scope, &problems, &head, "no problems");
             // A console of an earlier version does not have this route.
             if let Ok(health) = cluster.api(Method::GET, "/api/v1/health", None).await
                 && health["monitoring"] == false
@@ -279,7 +282,7 @@ pub(super) async fn problem(cluster: &Cluster, scope: &Scope, order: Problem) ->
             for id in &ids {
                 answers.push(cluster.api(Method::DELETE, &path(*id), None).await?);
             }
-            done(scope, &json!(answers), &format!("{} handed back", counted(ids.len())));
+            done(scope, &json!(answers), &format!("{} unacknowledged", counted(ids.len())));
         }
     }
     Ok(())
@@ -295,7 +298,7 @@ pub(super) async fn downtime(cluster: &Cluster, scope: &Scope, order: Downtime) 
         Downtime::List => {
             let downtimes = cluster.api(Method::GET, path, None).await?;
             let head = ["id", "agent", "module", "group", "on", "every", "for", "reason", "user", "summary"];
-            list(scope, &downtimes, &head, "no downtime is planned");
+            list(scope, &downtimes, &head, "no downtimes are scheduled");
         }
         Downtime::Add { agent, module, group, length, from, every, reason } => {
             let body = json!({

@@ -1,4 +1,5 @@
-//! `elpis backup`: makes, lists, verifies and restores backups, beside the database of a node of this machine.
+//! `elpis backup`: creates, lists, verifies and restores backups, working directly on the database of a local
+//! node.
 
 mod due;
 
@@ -31,7 +32,8 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-/// An error of the database's in its own words, which name the cause already.
+/// Converts a database error to its message without the source chain, because the message already includes
+/// the cause.
 trait Plain<T> {
     fn plain(self) -> Result<T>;
 }
@@ -42,24 +44,24 @@ impl<T> Plain<T> for Result<T, elpis_database::Error> {
     }
 }
 
-/// Option that names the file with the operator's key.
+/// Option that specifies the file with the operator's private key.
 const KEY: &str = "--key";
 const SETTINGS: &str = "/api/v1/settings";
-/// Largest file with a key.
+/// Maximum size of a key file in bytes.
 const LARGEST: u64 = 16 * 1024;
-/// So long the restored database may take to open.
+/// Time allowed for the restored database to become available.
 const OPENS: Duration = Duration::from_secs(300);
 const LOOK: Duration = Duration::from_millis(500);
-/// So long a copy of the database may take to have a key that was made just now.
+/// Time allowed for a newly set backup key to reach this node's replica.
 const BEHIND: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(scope: &Scope, order: cli::Backup) -> Result<()> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    // Whatever is under way ends, and what it has made is removed.
+    // On a signal, dropping the future cancels the operation and removes its partial output.
     tokio::select! {
         done = Box::pin(carry_out(scope, order)) => done,
-        _ = terminate.recv() => bail!("it was ended"),
-        _ = interrupt.recv() => bail!("it was ended"),
+        _ = terminate.recv() => bail!("interrupted by SIGTERM"),
+        _ = interrupt.recv() => bail!("interrupted by SIGINT"),
     }
 }
 
@@ -80,7 +82,7 @@ async fn carry_out(scope: &Scope, order: cli::Backup) -> Result<()> {
             if Shelf::wants_key(&from) && opens.is_empty() {
                 let places = places(&Cluster::find(scope)?, scope)?;
                 let (_, folder) =
-                    places.into_iter().next().context("this machine has no node, whose keys would do")?;
+                    places.into_iter().next().context("this machine has no node whose credentials could be used")?;
                 as_owner(&folder, &[])?;
                 node = Some(folder);
             }
@@ -95,7 +97,7 @@ async fn carry_out(scope: &Scope, order: cli::Backup) -> Result<()> {
             said(
                 scope,
                 &entry,
-                &format!("the backup {id} was restored, and has the rows that were backed up"),
+                &format!("backup {id} verified: a test restore contains the rows that were backed up"),
             );
             Ok(())
         }
@@ -116,14 +118,14 @@ async fn carry_out(scope: &Scope, order: cli::Backup) -> Result<()> {
             if until != Until::Made
                 && let Err(error) = catch_up(&folder, &from, &mut entry).await
             {
-                // The logs that have it go with the old database.
+                // The binary logs with these changes are deleted together with the old database.
                 ensure!(
                     until != Until::Latest,
-                    "what was written in the last minutes cannot be saved, and would be lost: {error:#}. Mend that, or name \
-                     the time that is to be reached: --until \"{}\"",
+                    "the most recent changes cannot be archived and would be lost: {error:#}. Fix the \
+                     error, or specify the time to restore to: --until \"{}\"",
                     time::show(entry.until())
                 );
-                eprintln!("elpis: what was written in the last minutes is not saved: {error:#}");
+                eprintln!("elpis: the most recent changes were not archived: {error:#}");
             }
             let cluster = cluster.only(&place.name);
             restore(&cluster, scope, (&place, &folder), &entry, (key.as_deref(), until), (force, yes)).await
@@ -131,7 +133,8 @@ async fn carry_out(scope: &Scope, order: cli::Backup) -> Result<()> {
     }
 }
 
-/// The cluster's time zone, from the node's own database: its user may not use the API.
+/// Reads the cluster's time zone from the node's own database, because the node daemon's user cannot access
+/// the API.
 async fn time_zone(folder: &Path) -> Result<TimeZone> {
     let timezone = backup::time_zone(folder).await.plain()?;
     Ok(elpis_store::zone(&Settings { timezone, ..Settings::default() }))
@@ -143,12 +146,12 @@ fn restore_point(text: &str, zone: &TimeZone) -> Result<Until> {
         "latest" => Until::Latest,
         _ => {
             let time = parse_time(text, jiff::Timestamp::now().as_second(), zone, Direction::Past);
-            Until::Second(time.map_err(|why| anyhow!("--until: {why}; `latest` takes all that was saved"))?)
+            Until::Second(time.map_err(|why| anyhow!("--until: {why}; use `latest` to restore all archived changes"))?)
         }
     })
 }
 
-/// What the restore has paused, and the commands that resume it.
+/// Returns notices about what the restore has paused, with the commands that resume it.
 fn pause_notices(paused: Paused) -> Vec<String> {
     let notifications = i64::try_from(paused.notifications).unwrap_or(i64::MAX);
     let hold = RetentionHold { paused: paused.archiving, ..RetentionHold::default() };
@@ -156,14 +159,15 @@ fn pause_notices(paused: Paused) -> Vec<String> {
     alerting.into_iter().chain(History { hold, ..History::default() }.hold_notice()).collect()
 }
 
-/// A cluster that goes back to a backup of its own has what was written in the last minutes in its logs still.
+/// Archives the most recent changes, which are still in the binary logs if a cluster restores one of its own
+/// backups.
 async fn catch_up(folder: &Path, from: &Shelf, entry: &mut Entry) -> Result<()> {
     let own = Identity::open(folder)?.place.is_some_and(|place| place.cluster == entry.manifest.uuid);
     if !own || entry.lost || entry.begin().is_none() {
         return Ok(());
     }
     let entries = backup::list(from).await.plain()?.0;
-    // Those before the newest are complete.
+    // Only the newest backup needs this. The archives of older ones are complete.
     let newest =
         entries.iter().find(|one| one.verified.is_some() && one.manifest.uuid == entry.manifest.uuid);
     if newest.is_some_and(|newest| newest.id == entry.id) {
@@ -171,7 +175,7 @@ async fn catch_up(folder: &Path, from: &Shelf, entry: &mut Entry) -> Result<()> 
         match backup::save(folder, entry, &readers, None).await.plain()? {
             backup::Saved::All => {}
             backup::Saved::Behind => {
-                bail!("this node's database does not have all of it yet; try again in a moment")
+                bail!("this node's replica has not caught up yet; try again in a moment")
             }
             backup::Saved::Gap(why) => bail!("{why}"),
         }
@@ -179,14 +183,14 @@ async fn catch_up(folder: &Path, from: &Shelf, entry: &mut Entry) -> Result<()> 
     Ok(())
 }
 
-/// The folder into which the cluster makes its backups.
+/// Returns the destination that is configured for scheduled backups.
 async fn usual(cluster: &Cluster) -> Result<PathBuf> {
     let settings = cluster.api(Method::GET, SETTINGS, None).await?;
     let folder = settings["backup_folder"].as_str().filter(|folder| !folder.is_empty());
-    folder.map(PathBuf::from).context("the cluster makes no backups by itself: name a folder with --from")
+    folder.map(PathBuf::from).context("no backup destination is configured; specify one with --from")
 }
 
-/// What an address names, and opens it: with the options, or as this node's cluster does.
+/// Opens a backup destination, with the credentials from the options or else those of the node's cluster.
 async fn shelf(address: &Path, opens: &cli::Opens, node: Option<&Path>) -> Result<Shelf> {
     let access = match node {
         _ if !Shelf::wants_key(address) => Access::default(),
@@ -207,8 +211,8 @@ async fn shelf(address: &Path, opens: &cli::Opens, node: Option<&Path>) -> Resul
     Shelf::of(address, &access).plain()
 }
 
-/// The cluster's certificate authorities and proxy. A restore must also work without a database, so the environment's
-/// proxy is used if the cluster has none or cannot be asked.
+/// Returns the cluster's certificate authorities and proxy. A restore must also work without a database, so
+/// the environment's proxy is used if the cluster has none or cannot be queried.
 async fn outbound(node: Option<&Path>) -> OutboundSettings {
     let environment = OutboundSettings::from_environment();
     let Some(node) = node else { return environment };
@@ -224,7 +228,7 @@ async fn outbound(node: Option<&Path>) -> OutboundSettings {
     }
 }
 
-/// The nodes of this machine that are meant, with their data folders.
+/// Returns the local nodes that `--on` selects (all by default), with their data directories.
 fn places(cluster: &Cluster, scope: &Scope) -> Result<Vec<(Place, PathBuf)>> {
     let wanted = |place: &Place| scope.on.as_ref().is_none_or(|on| *on == place.name);
     let with_folder = |place: Place| {
@@ -234,33 +238,35 @@ fn places(cluster: &Cluster, scope: &Scope) -> Result<Vec<(Place, PathBuf)>> {
     Ok(cluster.places()?.into_iter().filter(wanted).map(with_folder).collect())
 }
 
-/// The one node that is meant.
+/// Returns the selected node, or fails unless exactly one is selected.
 fn place(cluster: &Cluster, scope: &Scope) -> Result<(Place, PathBuf)> {
     let mut places = places(cluster, scope)?;
     ensure!(
         places.len() == 1,
-        "this cluster has {} nodes on this machine: say which with --on",
+        "this cluster has {} nodes on this machine; select one with --on",
         places.len()
     );
-    places.pop().context("there is no node")
+    places.pop().context("no node found")
 }
 
-/// MariaDB's files belong to the node agent's user, and so must all that is made beside them: root begins anew as that
-/// user. Files with keys, named by these options, may be for root only and go along in pipes.
+/// If run as root, re-executes this command as the owner of the data directory.
+///
+/// MariaDB's files belong to the node daemon's user, and so must every file created next to them. The key
+/// files in `keys` may be readable only by root, so their contents are passed through pipes.
 fn as_owner(folder: &Path, keys: &[(&str, Option<&Path>)]) -> Result<()> {
-    let owner = fs::metadata(folder).with_context(|| format!("cannot look at {}", folder.display()))?;
+    let owner = fs::metadata(folder).with_context(|| format!("cannot access {}", folder.display()))?;
     if !nix::unistd::geteuid().is_root() || owner.uid() == 0 {
         return Ok(());
     }
     let mut arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let mut held = Vec::new();
     for (option, key) in keys {
-        // Standard input goes along by itself.
+        // Standard input is inherited anyway.
         let Some(key) = key.filter(|key| *key != Path::new("-")) else { continue };
         let (from, to) = nix::unistd::pipe()?;
         nix::unistd::fchown(&from, Some(Uid::from_raw(owner.uid())), Some(Gid::from_raw(owner.gid())))?;
         fs::File::from(to).write_all(text_of(key)?.as_bytes())?;
-        // The last one counts for this program: the one before it is taken out.
+        // Replace the original option with one that refers to the pipe.
         if let Some(at) = arguments.iter().position(|argument| argument == option) {
             arguments.drain(at..at + 2);
         }
@@ -272,7 +278,7 @@ fn as_owner(folder: &Path, keys: &[(&str, Option<&Path>)]) -> Result<()> {
     let program = std::env::current_exe()?;
     let error = std::process::Command::new(program).args(arguments).uid(owner.uid()).gid(owner.gid()).exec();
     drop(held);
-    Err(error).context("cannot go on as the user of the node agent")
+    Err(error).context("cannot switch to the node daemon's user")
 }
 
 fn text_of(key: &Path) -> Result<String> {
@@ -280,17 +286,17 @@ fn text_of(key: &Path) -> Result<String> {
     let file = fs::File::open(key).with_context(|| format!("cannot read the key file {}", key.display()))?;
     file.take(LARGEST)
         .read_to_string(&mut text)
-        .with_context(|| format!("{} is no key file", key.display()))?;
+        .with_context(|| format!("{} is not a key file", key.display()))?;
     Ok(text)
 }
 
-/// What may open a backup here: the operator's key, and the cluster's own.
+/// Returns the keys that may decrypt a backup: the operator's key, if given, and the cluster's own.
 fn secrets(folder: &Path, key: Option<&Path>) -> Result<Vec<Secret>> {
     let mut secrets = Vec::new();
     if let Some(file) = key {
         let secret = Secret::read(&text_of(file)?);
         secrets.push(secret.with_context(|| {
-            format!("{} holds no key: it has a line that begins with AGE-SECRET-KEY-1", file.display())
+            format!("{} contains no key: expected a line that starts with AGE-SECRET-KEY-1", file.display())
         })?);
     }
     secrets.extend(Identity::open(folder)?.cluster_key().map(|key| Secret::from_bytes(key.backup())));
@@ -302,12 +308,12 @@ async fn key(scope: &Scope, out: Option<PathBuf>, public: Option<String>, replac
     let settings = cluster.api(Method::GET, SETTINGS, None).await?;
     ensure!(
         replace || settings["backup_key"].as_str().unwrap_or_default().is_empty(),
-        "the cluster has a key for backups already; --replace gives it another one, and backups of before still need the \
-         old one"
+        "the cluster already has a backup key; use --replace to change it (existing backups will still \
+         need the old key)"
     );
     let (recipient, secret) = match public {
         Some(public) => {
-            (Recipient::read(&public).context("that is no public key: it begins with age1")?, None)
+            (Recipient::read(&public).context("invalid public key: it must start with age1")?, None)
         }
         None => {
             let secret = Secret::random()?;
@@ -315,31 +321,32 @@ async fn key(scope: &Scope, out: Option<PathBuf>, public: Option<String>, replac
         }
     };
     let public = recipient.text();
-    // The secret first: the cluster must not have a public half to which nobody has the other, whatever comes next.
+    // Save the private key first. Whatever fails next, the cluster must never use a public key whose private
+    // key is lost.
     if let (Some(secret), Some(file)) = (&secret, &out) {
         let made =
             fs::File::options().create_new(true).write(true).mode(0o600).open(file).and_then(|mut to| {
-                writeln!(to, "# opens backups of Elpis\n# public key: {public}\n{}", secret.text())?;
+                writeln!(to, "# Elpis backup decryption key\n# public key: {public}\n{}", secret.text())?;
                 to.sync_all()
             });
-        made.with_context(|| format!("the key cannot be written to {}", file.display()))?;
+        made.with_context(|| format!("cannot write the key to {}", file.display()))?;
     }
     let shown = secret.filter(|_| out.is_none()).map(|secret| secret.text());
     if scope.json {
         output::json(&json!({ "public": public, "secret": shown }));
     } else if let Some(secret) = shown {
         output::line(&format!(
-            "{secret}\nThis key opens the backups when the cluster is lost. It is kept nowhere: write it down, or save that \
-             line in a file away from here."
+            "{secret}\nYou need this key to decrypt the backups if the cluster is lost. It is not \
+             stored anywhere: write it down, or save the line above in a file outside the cluster."
         ));
     } else if let Some(file) = &out {
         output::line(&format!(
-            "the key is in {}: keep it away from the cluster and from its backups",
+            "key written to {}; store it separately from the cluster and its backups",
             file.display()
         ));
     }
     let set = cluster.api(Method::PATCH, SETTINGS, Some(&json!({ "backup_key": public }))).await;
-    set.context("that key is not the cluster's yet")?;
+    set.context("the key has not been set as the cluster's backup key")?;
     Ok(())
 }
 
@@ -348,7 +355,7 @@ async fn now(scope: &Scope, to: &Path, opens: &cli::Opens, no_verify: bool) -> R
     for (place, folder) in places(&Cluster::find(scope)?, scope)? {
         as_owner(&folder, &opens.files())?;
         match backup::follows(&folder).await {
-            // The primary has enough to do.
+            // Prefer a replica, to keep load off the primary.
             Ok(follows) if follows || chosen.is_none() => chosen = Some((folder, follows)),
             Ok(_) => {}
             Err(error) => reasons.push(format!("{}: {error}", place.name)),
@@ -362,14 +369,15 @@ async fn now(scope: &Scope, to: &Path, opens: &cli::Opens, no_verify: bool) -> R
     let entry = back_up(&folder, &to, !no_verify).await?;
     let how = match entry.verified {
         Some(_) => "verified",
-        None => "not verified: it counts as none until `elpis backup verify` has compared it",
+        None => "not verified (it does not count as a backup until you run `elpis backup verify`)",
     };
     let text = format!("backup {} of {}, {}, {how}", entry.id, entry.manifest.node, mib(entry.bytes));
     said(scope, &entry, &output::safe(&text));
     Ok(())
 }
 
-/// For whom a node seals backups: the operator, and the cluster itself, whose key comes second.
+/// Returns the public keys that backups are encrypted to (the operator's, then the cluster's), and the
+/// cluster's private key.
 async fn readers(folder: &Path) -> Result<([Recipient; 2], Secret)> {
     let begin = Instant::now();
     let public = loop {
@@ -377,18 +385,19 @@ async fn readers(folder: &Path) -> Result<([Recipient; 2], Secret)> {
             Some(public) => break public,
             None if begin.elapsed() < BEHIND => sleep(LOOK / 5).await,
             None => bail!(
-                "there is no key yet that opens a backup when the cluster is lost; make it, once: elpis backup key --out FILE"
+                "there is no key yet to decrypt backups if the cluster is lost; create it once with: \
+                 elpis backup key --out FILE"
             ),
         }
     };
     let identity = Identity::open(folder)?;
     let own =
-        identity.cluster_key().context("this node belongs to no cluster, or has lost its cluster.key")?;
+        identity.cluster_key().context("this node is not in a cluster, or its cluster.key is missing")?;
     let own = Secret::from_bytes(own.backup());
     Ok(([public, own.recipient()?], own))
 }
 
-/// Backs up the copy of the node with this data folder.
+/// Backs up the database of the node with the given data directory.
 async fn back_up(folder: &Path, to: &Shelf, verify: bool) -> Result<Entry> {
     let (readers, own) = readers(folder).await?;
     let socket = folder.join("run/node.sock");
@@ -404,7 +413,7 @@ async fn back_up(folder: &Path, to: &Shelf, verify: bool) -> Result<Entry> {
     if verify {
         let verified = backup::verify(&mut entry, &[own], folder).await.plain();
         verified.with_context(|| {
-            format!("the backup {} is made, but not verified: it counts as none", entry.id)
+            format!("backup {} was created, but verification failed, so it does not count as a backup", entry.id)
         })?;
     }
     Ok(entry)
@@ -440,7 +449,7 @@ async fn list(scope: &Scope, from: &Shelf) -> Result<()> {
         return Ok(());
     }
     let cells = |entry: &Entry| {
-        let verified = entry.verified.map_or_else(|| "no: counts as none".to_owned(), time::show);
+        let verified = entry.verified.map_or_else(|| "no (does not count)".to_owned(), time::show);
         let [cluster, node] = [&entry.manifest.cluster, &entry.manifest.node].map(|text| output::safe(text));
         let gap = if entry.gap() { ", then a gap" } else { "" };
         let until = format!("{}{gap}", time::show(entry.until()));
@@ -477,14 +486,15 @@ async fn restore(
         name => format!("{} in {name}; ", format_time(reached, reached, &zone)),
     };
     let reached = time::show(reached);
-    // Before the question: the key may come from a pipe, and a wrong one is to be known soon.
+    // Read the keys before prompting: a key may come from a pipe, and an invalid one should be reported
+    // early.
     let secrets = secrets(folder, key)?;
     let status: Status = serde_json::from_value(cluster.node(Method::GET, "/v1/status", None).await?)?;
     let name = output::safe(status.cluster.as_deref().unwrap_or_default());
     ensure!(
         status.nodes.len() == 1,
-        "{name} has more than one node: a backup is restored on the only one, and the others join it afterwards; take \
-         them out first, with `elpis node remove`"
+        "{name} has more than one node, but a backup can only be restored on a single node; remove the \
+         others with `elpis node remove`, and let them join again afterwards"
     );
     let now = backup::present(folder).await.plain()?;
     let some = |count: u64, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
@@ -492,27 +502,28 @@ async fn restore(
     let held = held.map(|(count, what)| some(count, what)).join(", ");
     ensure!(
         force || now.is_empty(),
-        "{name} has {held}, which would be lost: restore on a new cluster, or add --force"
+        "{name} has {held}, which would be lost; restore on a new cluster, or add --force"
     );
     let made = time::show(entry.manifest.at);
     let verified = if entry.verified.is_some() { "verified" } else { "never verified" };
     let source = match until {
         Until::Made => format!("{}, {verified}", entry.id),
-        _ => format!("{} of {made}, {verified}, with what was saved after it", entry.id),
+        _ => format!("{} from {made}, {verified}, plus the changes archived after it", entry.id),
     };
     let text = format!(
-        "{name} has {held}: all of that is lost.\nIts database becomes that of {} at {reached} ({local}{source}). What \
-         was written there later is lost.\nUsers sign in with their passwords of then.",
+        "{name} has {held}, all of which will be lost.\nIts database will be replaced with that of {} \
+         as of {reached} ({local}{source}). Later changes will be lost.\nUsers will need the passwords \
+         that they had at that time.",
         output::safe(&entry.manifest.cluster),
     );
     if !scope.json {
         output::line(&text);
     }
-    ensure!(yes || lost::typed("type yes to go on: ", "--yes")? == "yes", "nothing was changed");
+    ensure!(yes || lost::typed("type yes to continue: ", "--yes")? == "yes", "nothing was changed");
     let paused = backup::restore(entry, &secrets, folder, &now, until).await.plain()?;
     let of = match until {
-        Until::Made => format!("{} of {}, made at {made}", entry.id, entry.manifest.cluster),
-        _ => format!("{} of {}, made at {made}, as of {reached}", entry.id, entry.manifest.cluster),
+        Until::Made => format!("{} of {}, created {made}", entry.id, entry.manifest.cluster),
+        _ => format!("{} of {}, created {made}, as of {reached}", entry.id, entry.manifest.cluster),
     };
     let ordered = cluster.node(Method::POST, "/v1/database/restore", Some(&json!({ "backup": of }))).await;
     if ordered.is_err() {
@@ -524,7 +535,8 @@ async fn restore(
     while !is_open(cluster, place, folder).await {
         ensure!(
             begin.elapsed() < OPENS,
-            "the restored database does not open within {} s; `elpis cluster status` and the log of the node agent say why",
+            "the restored database did not become available within {} s; see `elpis cluster status` \
+             and the node daemon's log",
             OPENS.as_secs()
         );
         sleep(LOOK).await;
@@ -535,13 +547,14 @@ async fn restore(
         response["notices"] = notices.into();
         output::json(&response);
     } else {
-        output::line("the backup is restored; let other nodes in with: elpis cluster add-node");
+        output::line("backup restored; add other nodes with: elpis cluster add-node");
         notices.iter().for_each(|notice| output::line(notice));
     }
     Ok(())
 }
 
-/// Whether the database leads, the servers have their accounts, and the console has taken up its own.
+/// Returns whether the database is the primary, the services' accounts exist, and the console has connected
+/// with its account.
 async fn is_open(cluster: &Cluster, place: &Place, folder: &Path) -> bool {
     let status = cluster.node(Method::GET, "/v1/status", None).await.ok();
     let status = status.and_then(|status| serde_json::from_value::<Status>(status).ok());
@@ -553,7 +566,7 @@ async fn is_open(cluster: &Cluster, place: &Place, folder: &Path) -> bool {
     }
     let settings = elpis_node_api::request::<Value>(&place.api_socket, Method::GET, SETTINGS, None::<&()>);
     match tokio::time::timeout(OPENS, settings).await {
-        // The node agent's user may not ask it.
+        // The node daemon's user cannot access the console's socket, so this check is skipped.
         Ok(Err(LinkError::Connect { source, .. })) => source.kind() == ErrorKind::PermissionDenied,
         answer => answer.is_ok_and(|answer| answer.is_ok()),
     }

@@ -1,4 +1,5 @@
-//! `elpis certificate …`: what this node's console and Tentacle server show, through the console's socket.
+//! `elpis certificate …`: manages the TLS certificate of this node's console and Tentacle server, through the
+//! console's socket.
 
 use super::cluster::said;
 use crate::cli::{Certificate, Scope};
@@ -25,7 +26,7 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Certif
                 None => json!({ "pem": read(&files)? }),
             };
             let shown = cluster.api(Method::POST, PATH, Some(&body)).await?;
-            said(scope, &shown, &format!("taken; agents see it within seconds\n{}", text(&shown)));
+            said(scope, &shown, &format!("certificate installed; agents will see it within seconds\n{}", text(&shown)));
         }
         Some(Certificate::Kept) => {
             let all = cluster.api(Method::GET, "/api/v1/certificates", None).await?;
@@ -43,14 +44,14 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Certif
     Ok(())
 }
 
-/// All of the files, one behind the other.
+/// Returns the concatenated contents of the files.
 fn read(files: &[PathBuf]) -> Result<String> {
     let mut all = String::new();
     for path in files {
         let bytes = given::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        ensure!(bytes.len() <= given::LONGEST, "{} is longer than {} bytes", path.display(), given::LONGEST);
+        ensure!(bytes.len() <= given::LONGEST, "{} is larger than {} bytes", path.display(), given::LONGEST);
         let text = String::from_utf8(bytes).with_context(|| {
-            format!("{} is not PEM; openssl x509 -inform DER turns a certificate into it", path.display())
+            format!("{} is not in PEM format; convert a DER certificate with: openssl x509 -inform DER", path.display())
         })?;
         all.push_str(&text);
         all.push('\n');
@@ -63,7 +64,7 @@ fn names(of: &Value) -> String {
     names.join(", ")
 }
 
-/// PURE: those that the database has, for people.
+/// Formats the certificates stored in the database as a table.
 fn kept(all: &Value) -> String {
     let row = |one: &Value| {
         let word = |key: &str| one[key].as_str().unwrap_or_default().to_owned();
@@ -71,21 +72,21 @@ fn kept(all: &Value) -> String {
         vec![word("node"), names(one), ends, word("sha256")]
     };
     let rows: Vec<Vec<String>> = all.as_array().into_iter().flatten().map(row).collect();
-    output::table(&["node", "for", "ends", "sha256"], &rows, "the database has no other certificate")
+    output::table(&["node", "names", "ends", "sha256"], &rows, "no other certificates are stored in the database")
 }
 
-/// PURE: what is shown, for people.
+/// Formats the details of the active certificate.
 fn text(shown: &Value) -> String {
     let word = |key: &str| shown[key].as_str().unwrap_or_default();
-    let whose = if shown["given"] == true { "given" } else { "the machine's own" };
+    let whose = if shown["given"] == true { "given" } else { "this machine's default certificate" };
     let ends = super::time::show(shown["ends"].as_i64().unwrap_or_default());
     let mut text =
-        format!("{}: {whose}\nfor {}\nends {ends}\nSHA-256 {}\n", word("node"), names(shown), word("sha256"));
+        format!("{}: {whose}\nnames {}\nexpires {ends}\nSHA-256 {}\n", word("node"), names(shown), word("sha256"));
     if !word("warning").is_empty() {
         let _ = writeln!(text, "{}", word("warning"));
     }
     if !word("problem").is_empty() {
-        let _ = writeln!(text, "the one that was given cannot be used: {}", word("problem"));
+        let _ = writeln!(text, "the custom certificate cannot be used: {}", word("problem"));
     }
     text
 }

@@ -1,4 +1,5 @@
-//! Changing what is there: settings of one or many, groups, whole files; and who changed what.
+//! Commands that change the configuration (settings of one or many objects, groups, configuration files), and
+//! the audit log.
 
 use super::monitor::{done, encoded, list, short};
 use super::{secret, text_file, time, yaml};
@@ -10,12 +11,12 @@ use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// The largest configuration file: room for the largest export, indented and saved as UTF-16.
+/// Maximum size of a configuration file. It fits the largest export, even if indented and saved as UTF-16.
 const MAX_CONFIG_BYTES: u64 = 32 << 20;
-/// Objects shown of many.
+/// Maximum number of changed objects that are listed.
 const SHOWN: usize = 20;
 
-/// What was typed as options.
+/// Returns the setting values given as options, with secrets read from their files.
 pub(super) fn wanted<O>(settings: &Settings<O>) -> Result<Value> {
     let mut wanted = json!(settings.wanted);
     for (name, file) in &settings.files {
@@ -24,22 +25,22 @@ pub(super) fn wanted<O>(settings: &Settings<O>) -> Result<Value> {
     Ok(wanted)
 }
 
-/// The same, where nothing else is said.
+/// Like [`setting_values`], but fails if no setting was given.
 pub(super) fn named<O>(settings: &Settings<O>) -> Result<Value> {
     let wanted = wanted(settings)?;
     ensure!(
         wanted.as_object().is_some_and(|all| !all.is_empty()),
-        "nothing to change: name a setting; --help lists them"
+        "nothing to change: specify a setting; --help lists them"
     );
     Ok(wanted)
 }
 
-/// Modules that are meant.
+/// Selects the modules that a command applies to.
 pub(super) struct Chosen {
     pub(super) name: String,
     pub(super) agent: Option<String>,
     pub(super) checks: bool,
-    /// A name without * means one module.
+    /// Whether a name without `*` must match at most one module.
     pub(super) is_one: bool,
 }
 
@@ -52,7 +53,7 @@ pub(super) async fn modules(
 ) -> Result<()> {
     ensure!(
         settings.as_object().is_some_and(|all| !all.is_empty()),
-        "nothing to change: name a setting, such as --critical 90.."
+        "nothing to change: specify a setting, such as --critical 90.."
     );
     let agent = chosen.agent.unwrap_or_default();
     let mut body = json!({ "name": chosen.name, "agent": agent, "checks": chosen.checks, "settings": settings, "dry_run": true });
@@ -61,7 +62,7 @@ pub(super) async fn modules(
         let matched = cluster.api(Method::POST, path, Some(&body)).await?["matched"].as_u64().unwrap_or(0);
         ensure!(
             matched <= 1,
-            "{matched} agents have a module {}: say which with --agent, or --all for all of them",
+            "{matched} agents have a module named {}; select one with --agent, or use --all",
             chosen.name
         );
     }
@@ -70,7 +71,7 @@ pub(super) async fn modules(
     Ok(())
 }
 
-/// Says what an order touched, or would.
+/// Prints the objects that a command changed, or would change in a dry run.
 pub(super) fn changed(scope: &Scope, answer: &Value, dry_run: bool) {
     if scope.json {
         output::json(answer);
@@ -80,11 +81,11 @@ pub(super) fn changed(scope: &Scope, answer: &Value, dry_run: bool) {
     touched(&answer["objects"]);
     let verb = if dry_run { "would change" } else { "changed" };
     let undo = match answer["undo"].as_u64() {
-        Some(id) => format!("; `elpis audit undo {id}` takes it back"),
+        Some(id) => format!("; undo with `elpis audit undo {id}`"),
         None => String::new(),
     };
     let text = match (number, dry_run) {
-        (0, _) => "nothing to change: all is so already".to_owned(),
+        (0, _) => "nothing to change: the values are already set".to_owned(),
         (n, true) => format!("{n} {verb}"),
         (n, false) => format!("{n} {verb}{undo}"),
     };
@@ -99,7 +100,7 @@ pub(super) fn print_notice(scope: &Scope, response: &Value) {
     }
 }
 
-/// The first of the objects, each with what changed.
+/// Prints the first few objects, each with its changes.
 fn touched(objects: &Value) {
     for one in objects.as_array().into_iter().flatten().take(SHOWN) {
         let of = one["of"].as_str().map_or_else(String::new, |of| format!(" of {of}"));
@@ -161,7 +162,7 @@ pub(super) async fn general(cluster: &Cluster, scope: &Scope, order: Option<Gene
     Ok(())
 }
 
-/// Settings with their values, by the names of the options.
+/// Prints settings and their values, using the names of the command-line options.
 pub(super) fn settings(scope: &Scope, settings: &Value) {
     if scope.json {
         output::json(settings);
@@ -191,7 +192,7 @@ pub(super) async fn config(cluster: &Cluster, scope: &Scope, order: Config) -> R
                     output::line(&format!("written to {}", file.display()));
                     if let Some(omitted) = document["omitted"].as_array() {
                         output::line(&format!(
-                            "values that could not be applied are left out ({}); the file lists them",
+                            "omitted values that could not be applied again ({}); the file lists them",
                             omitted.len()
                         ));
                     }
@@ -219,7 +220,7 @@ pub(super) async fn audit(cluster: &Cluster, scope: &Scope, order: Audit) -> Res
                 scope,
                 &rows,
                 &["id", "timestamp", "user", "means", "operation", "refused", "summary"],
-                "nothing was changed yet",
+                "no audit log entries",
             );
         }
         Audit::Show { id } => {
@@ -233,7 +234,7 @@ pub(super) async fn audit(cluster: &Cluster, scope: &Scope, order: Audit) -> Res
                 cluster.api(Method::GET, &format!("/api/v1/audit?limit=1&before={before}"), None).await?;
             let of = |name: &str| cell(&row[0], name);
             let time = time::show(row[0]["timestamp"].as_i64().unwrap_or(0));
-            let refused = if row[0]["refused"] == true { ", refused" } else { "" };
+            let refused = if row[0]["refused"] == true { ", rejected" } else { "" };
             let text = format!("{time} {} ({}): {}{refused}", of("user"), of("means"), of("operation"));
             output::line(&output::safe(&text));
             match objects.as_array().is_some_and(Vec::is_empty) {
@@ -246,7 +247,7 @@ pub(super) async fn audit(cluster: &Cluster, scope: &Scope, order: Audit) -> Res
                 cluster.api(Method::POST, &format!("/api/v1/audit/{id}/undo"), Some(&json!({}))).await?;
             changed(scope, &answer, false);
             if answer["secrets_stay"] == true && !scope.json {
-                output::line("passwords and communities stay as they are now");
+                output::line("passwords and SNMP communities were not reverted");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! `elpis cluster …`, `elpis join`, `elpis node drain|undrain|remove`: through node.sock, without the database, except
-//! `elpis cluster servers`.
+//! `elpis cluster …`, `elpis join` and `elpis node drain|undrain|remove`. These use `node.sock` and work
+//! without the database, except for `elpis cluster servers`.
 
 use super::{secret, status};
 use crate::cli::{AddressOrder, Cluster as Asked, DatabaseArgs, Init, Join, LogLevel, NodeOrder, Scope};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A join that stands still this long has failed.
+/// Time after which an unfinished join counts as failed.
 const JOIN: Duration = Duration::from_secs(180);
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -57,7 +57,7 @@ async fn init(cluster: &Cluster, scope: &Scope, init: Init) -> Result<()> {
     said(
         scope,
         &made,
-        &format!("the cluster {} has its first node; let others in with: elpis cluster add-node", init.name),
+        &format!("cluster {} created with its first node; add more nodes with: elpis cluster add-node", init.name),
     );
     Ok(())
 }
@@ -65,9 +65,9 @@ async fn init(cluster: &Cluster, scope: &Scope, init: Init) -> Result<()> {
 async fn address(cluster: &Cluster, scope: &Scope, order: AddressOrder) -> Result<()> {
     let (address, keep, text) = match order {
         AddressOrder::Add { address } => {
-            (address, true, "is held by a node in a moment; `elpis cluster status` says by which")
+            (address, true, "will be assigned to a node shortly; `elpis cluster status` shows which one")
         }
-        AddressOrder::Remove { address } => (address, false, "is held by no node any more"),
+        AddressOrder::Remove { address } => (address, false, "is no longer assigned to any node"),
     };
     let body = json!({ "address": address, "keep": keep });
     let done = cluster.node(Method::POST, "/v1/cluster/address", Some(&body)).await?;
@@ -90,7 +90,7 @@ async fn profile(cluster: &Cluster, scope: &Scope, profile: Option<String>) -> R
     };
     let done =
         cluster.node(Method::POST, "/v1/cluster/profile", Some(&json!({ "profile": profile }))).await?;
-    said(scope, &done, &format!("profile {profile} is ordered; `elpis cluster profile` says how far it is"));
+    said(scope, &done, &format!("switching to profile {profile}; `elpis cluster profile` shows the progress"));
     Ok(())
 }
 
@@ -109,14 +109,14 @@ async fn roles(cluster: &Cluster, scope: &Scope, order: Option<(String, String)>
     said(
         scope,
         &done,
-        &format!("{node} has these roles; it gives other work away: see `elpis cluster roles`"),
+        &format!("roles of {node} set; its other work is moving to other nodes: see `elpis cluster roles`"),
     );
     Ok(())
 }
 
 async fn database(cluster: &Cluster, scope: &Scope, to: &DatabaseArgs) -> Result<()> {
     let done = cluster.node(Method::POST, "/v1/cluster/database", Some(&named(to)?)).await?;
-    said(scope, &done, "the database is named; `elpis cluster status` says when its accounts are made");
+    said(scope, &done, "database configured; `elpis cluster status` shows when its accounts have been created");
     Ok(())
 }
 
@@ -127,11 +127,11 @@ fn named(to: &DatabaseArgs) -> Result<Value> {
 
 async fn add_node(cluster: &Cluster, scope: &Scope) -> Result<()> {
     let offer = cluster.node(Method::POST, "/v1/cluster/add-node", Some(&json!({}))).await?;
-    said(scope, &offer, &invitation(&offer, "the words let one node in, and expire"));
+    said(scope, &offer, &invitation(&offer, "the join code is valid for one node and for a limited time"));
     Ok(())
 }
 
-/// A machine that is let in has joined by then: it starts anew in between.
+/// Time allowed for an accepted machine to join, which includes a reboot.
 const ACCEPT: Duration = Duration::from_secs(660);
 
 async fn accept(cluster: &Cluster, scope: &Scope, address: &str, words: &str) -> Result<()> {
@@ -151,28 +151,29 @@ async fn accept(cluster: &Cluster, scope: &Scope, address: &str, words: &str) ->
                 bail!("{error}");
             }
             if accept["done"] == true {
-                said(scope, accept, &format!("{} is a member", output::cell(accept, "name")));
+                said(scope, accept, &format!("{} has joined the cluster", output::cell(accept, "name")));
                 return Ok(());
             }
         }
-        ensure!(begin.elapsed() < ACCEPT, "not done after {} s: see its screen", ACCEPT.as_secs());
+        ensure!(begin.elapsed() < ACCEPT, "the machine has not joined after {} s; check its screen", ACCEPT.as_secs());
         sleep(LOOK * 5).await;
     }
 }
 
 async fn replace(cluster: &Cluster, scope: &Scope, node: &str) -> Result<()> {
     let offer = cluster.node(Method::POST, "/v1/node/replace", Some(&json!({ "node": node }))).await?;
-    let meaning = format!("who joins with these words takes the place and the name of {node}; they expire");
+    let meaning = format!("the node that uses this join code replaces {node} and takes its name; the code is valid for a \
+     limited time");
     said(scope, &offer, &invitation(&offer, &meaning));
     Ok(())
 }
 
-/// What to type on the new node.
+/// Formats the command to run on the new node, followed by `note`.
 fn invitation(offer: &Value, meaning: &str) -> String {
-    format!("on the new node type:\n\n  elpis join {}\n\n{meaning}", address_and_words(offer))
+    format!("on the new node, run:\n\n  elpis join {}\n\n{meaning}", address_and_words(offer))
 }
 
-/// What a newcomer has to be told of an offer, in one line.
+/// Formats the address and join code of an offer as one line.
 pub(crate) fn address_and_words(offer: &Value) -> String {
     let words = match &offer["words"] {
         Value::Array(words) => words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "),
@@ -198,11 +199,12 @@ pub(super) async fn join(cluster: &Cluster, scope: &Scope, join: Join) -> Result
         }
     })
     .await?;
-    said(scope, &json!({ "joined": true }), "this node is a member");
+    said(scope, &json!({ "joined": true }), "this node has joined the cluster");
     Ok(())
 }
 
-/// Waits until the node's join is done; tells each step (name, seconds) once.
+/// Waits until the node has joined, and calls `on_step` once for each step, with its name and time in
+/// seconds.
 pub(crate) async fn follow_join(cluster: &Cluster, mut step: impl FnMut(&str, f64)) -> Result<()> {
     let begin = Instant::now();
     let mut told = 0;
@@ -224,16 +226,16 @@ pub(crate) async fn follow_join(cluster: &Cluster, mut step: impl FnMut(&str, f6
             Err(e) if begin.elapsed() > JOIN => return Err(e),
             Err(_) => {}
         }
-        ensure!(begin.elapsed() < JOIN, "the join is not done after {} s", JOIN.as_secs());
+        ensure!(begin.elapsed() < JOIN, "the join did not finish within {} s", JOIN.as_secs());
         sleep(LOOK).await;
     }
 }
 
 pub(super) async fn node(cluster: &Cluster, scope: &Scope, order: NodeOrder) -> Result<()> {
     let (path, node, text) = match order {
-        NodeOrder::Drain { node } => ("drain", node, "gives its work away"),
-        NodeOrder::Undrain { node } => ("undrain", node, "takes work again"),
-        NodeOrder::Remove { node } => ("remove", node, "is out of the cluster"),
+        NodeOrder::Drain { node } => ("drain", node, "is draining"),
+        NodeOrder::Undrain { node } => ("undrain", node, "is accepting work again"),
+        NodeOrder::Remove { node } => ("remove", node, "was removed from the cluster"),
         NodeOrder::Replace { node } => return replace(cluster, scope, &node).await,
         NodeOrder::LogLevel(order) => return log_level(cluster, scope, order).await,
     };
@@ -243,10 +245,10 @@ pub(super) async fn node(cluster: &Cluster, scope: &Scope, order: NodeOrder) -> 
     Ok(())
 }
 
-/// Orders it; the change itself shows in the status.
+/// Requests a switchover without waiting for it. The cluster status shows the result.
 pub(super) async fn switchover(cluster: &Cluster, scope: &Scope, node: &str) -> Result<()> {
     let done = cluster.node(Method::POST, "/v1/database/switchover", Some(&json!({ "node": node }))).await?;
-    said(scope, &done, &format!("{node} becomes the database's primary; `elpis cluster status` shows when"));
+    said(scope, &done, &format!("{node} is becoming the primary database; `elpis cluster status` shows the progress"));
     Ok(())
 }
 
@@ -258,7 +260,7 @@ async fn log_level(cluster: &Cluster, scope: &Scope, order: LogLevel) -> Result<
         json!({ "node": order.node, "role": order.role, "directives": order.level, "for_s": order.time });
     let answer = cluster.node(Method::POST, "/v1/log", Some(&body)).await?;
     let rows: Vec<Vec<String>> = answer["levels"].as_array().into_iter().flatten().map(log_row).collect();
-    said(scope, &answer, output::table(&["process", "level", "back in"], &rows, "no process").trim_end());
+    said(scope, &answer, output::table(&["process", "level", "resets in"], &rows, "no processes").trim_end());
     Ok(())
 }
 
@@ -273,7 +275,7 @@ fn log_row(level: &Value) -> Vec<String> {
 }
 
 fn needs_node(cluster: &Cluster) -> Result<()> {
-    ensure!(!cluster.is_ambiguous(), "which node? A development cluster has several: add --on NODE");
+    ensure!(!cluster.is_ambiguous(), "a development cluster has several nodes; select one with --on NODE");
     Ok(())
 }
 

@@ -16,15 +16,15 @@ pub(super) async fn order(to: &DatabaseArgs, as_json: bool) -> Result<()> {
         output::json(&json!({ "from": done.from, "to": done.to }));
     } else {
         output::line(&match done.from {
-            Some(from) if from == done.to => format!("the schema is at version {from} already"),
-            Some(from) => format!("the schema went from version {from} to {}", done.to),
-            None => format!("the schema was made, version {}", done.to),
+            Some(from) if from == done.to => format!("the schema is already at version {from}"),
+            Some(from) => format!("schema migrated from version {from} to {}", done.to),
+            None => format!("schema created at version {}", done.to),
         });
     }
     Ok(())
 }
 
-/// Tables that are listed: the largest.
+/// Number of tables that are listed, starting with the largest.
 const TABLES: usize = 12;
 
 pub(super) async fn show(cluster: &Cluster, scope: &Scope) -> Result<()> {
@@ -48,20 +48,20 @@ fn text(facts: &Value) -> String {
     let mut text = format!("{} in {}\n", bytes(&all.into()), output::cell(facts, "server"));
     let samples = &facts["samples"];
     text.push_str(&match samples["rows_a_day"].as_f64() {
-        Some(rows) => format!("numbers take {rows} rows a day, {}", bytes(&samples["bytes_a_day"])),
-        None => "how quickly numbers grow is known after a day".to_owned(),
+        Some(rows) => format!("numeric data grows by {rows} rows per day, {}", bytes(&samples["bytes_a_day"])),
+        None => "the growth of numeric data will be known after one day".to_owned(),
     });
     if let Some(saved) = samples["saved"].as_f64() {
-        text.push_str(&format!("; {:.0} % of the values had not changed, and took no row", saved * 100.0));
+        text.push_str(&format!("; {:.0} % of the samples were unchanged and needed no row", saved * 100.0));
     }
     text.push('\n');
     if let Some(at) = samples["next_purge"].as_i64() {
-        text.push_str(&format!("the oldest month is deleted at {}\n", time::show(at)));
+        text.push_str(&format!("the oldest month will be deleted at {}\n", time::show(at)));
     }
     for disk in facts["disks"].as_array().into_iter().flatten() {
         let lasts = disk["days_left"]
             .as_i64()
-            .map_or_else(String::new, |days| format!(", which will do for {days} days"));
+            .map_or_else(String::new, |days| format!(", {days} days until full"));
         text.push_str(&format!(
             "{}: {} free{lasts}\n",
             output::cell(disk, "node"),
@@ -72,11 +72,11 @@ fn text(facts: &Value) -> String {
         vec![output::cell(table, "name"), bytes(&size(table).into()), output::cell(table, "rows")]
     };
     let rows: Vec<Vec<String>> = tables.iter().take(TABLES).map(row).collect();
-    text.push_str(&output::table(&["table", "size", "rows, about"], &rows, "no tables"));
+    text.push_str(&output::table(&["table", "size", "approx. rows"], &rows, "no tables"));
     text
 }
 
-/// Says what would go, asks, has it deleted and waits for the end.
+/// Shows what would be deleted, prompts for confirmation, starts the purge and waits for it to finish.
 pub(super) async fn purge(cluster: &Cluster, scope: &Scope, purge: &Purge) -> Result<()> {
     let order = |dry_run: bool| {
         json!({
@@ -88,7 +88,7 @@ pub(super) async fn purge(cluster: &Cluster, scope: &Scope, purge: &Purge) -> Re
     let mut counted = cluster.api(Method::POST, path, Some(&order(true))).await?;
     let kinds: Vec<&str> =
         counted["kinds"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let whose = format!("older than {} days, of {}", purge.older_than, output::cell(&counted, "of"));
+    let whose = format!("older than {} days, for {}", purge.older_than, output::cell(&counted, "of"));
     let nothing = kinds.is_empty();
     let what = if nothing { "nothing".to_owned() } else { kinds.join(", ") };
     if !scope.json {
@@ -99,7 +99,7 @@ pub(super) async fn purge(cluster: &Cluster, scope: &Scope, purge: &Purge) -> Re
             let rows: u64 =
                 ["numbers", "texts", "events"].iter().filter_map(|kind| counted[kind].as_u64()).sum();
             let typed = lost::typed(&format!("type {rows} to delete them: "), "--yes")?;
-            ensure!(typed == rows.to_string(), "nothing was deleted: {rows} was not typed");
+            ensure!(typed == rows.to_string(), "nothing was deleted: the confirmation did not match {rows}");
         }
         counted = cluster.api(Method::POST, path, Some(&order(false))).await?;
         let jobs = maintenance::ended(cluster, &["purge"]).await?;
@@ -107,7 +107,7 @@ pub(super) async fn purge(cluster: &Cluster, scope: &Scope, purge: &Purge) -> Re
         let result = jobs.first().map_or_else(String::new, |job| output::cell(job, "result"));
         ensure!(
             failed.is_none(),
-            "not all is deleted yet: {}. The job purge tries again by itself",
+            "the purge is incomplete: {}. The purge job will retry automatically",
             output::safe(&result)
         );
         counted["result"] = json!(result);
@@ -121,7 +121,7 @@ pub(super) async fn purge(cluster: &Cluster, scope: &Scope, purge: &Purge) -> Re
     Ok(())
 }
 
-/// Makes the schema or brings it up to this version.
+/// Creates the schema or migrates it to the current version.
 pub(crate) async fn migrate(url: &str, user: &str, password: String) -> Result<Migrated> {
     let password = Secret::new(password);
     let endpoint = Endpoint { epoch: 0, url: url.to_owned(), user: user.to_owned(), password };
@@ -143,7 +143,8 @@ mod tests {
         let young = text(&facts);
         assert!(
             young.starts_with(
-                "3.0 MiB in 11.8\nhow quickly numbers grow is known after a day\nn1: 5.0 GiB free\n"
+                "3.0 MiB in 11.8\nthe growth of numeric data will be known after one day\nn1: 5.0 GiB \
+                 free\n"
             ),
             "{young}"
         );
@@ -153,9 +154,9 @@ mod tests {
         facts["disks"][0]["days_left"] = 12.into();
         let text = text(&facts);
         for part in [
-            "numbers take 1000 rows a day, 50 KiB; 72 % of the values",
-            "the oldest month is deleted at 1970-01-02",
-            "n1: 5.0 GiB free, which will do for 12 days",
+            "numeric data grows by 1000 rows per day, 50 KiB; 72 % of the samples",
+            "the oldest month will be deleted at 1970-01-02",
+            "n1: 5.0 GiB free, 12 days until full",
         ] {
             assert!(text.contains(part), "{text}");
         }

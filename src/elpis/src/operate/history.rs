@@ -1,4 +1,4 @@
-//! The history database.
+//! `elpis history …`: configures the history database and shows its status.
 
 use super::{change, time};
 use crate::cli::{History, Scope};
@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const PATH: &str = "/api/v1/history";
-/// So long the nodes may take to make a history database.
+/// Time allowed for the nodes to create a history database.
 const MAKING: Duration = Duration::from_secs(180);
 
 pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: History) -> Result<()> {
@@ -25,7 +25,7 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: History) -> R
             let begin = Instant::now();
             let done = loop {
                 let answer = cluster.api(Method::PATCH, &path, Some(&wanted)).await?;
-                // It is still being made.
+                // An `error` field means that the database is still being created.
                 let Some(why) = answer["error"].as_str() else { break answer };
                 ensure!(begin.elapsed() < MAKING, "{}", output::safe(why));
             };
@@ -55,7 +55,8 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: History) -> R
     Ok(())
 }
 
-/// Says, beside a list that is shorter than `limit`, that older entries may be missing: the list has no place for it.
+/// Warns if a list is shorter than `limit` and older entries may be missing because the history database is
+/// unreachable. The list response has no field for this.
 pub(super) async fn say_if_away(cluster: &Cluster, what: &str, list: &Value, limit: u32, from: Option<i64>) {
     if list.as_array().is_some_and(|rows| rows.len() >= limit as usize) {
         return;
@@ -63,17 +64,18 @@ pub(super) async fn say_if_away(cluster: &Cluster, what: &str, list: &Value, lim
     match cluster.api(Method::GET, PATH, None).await {
         Ok(status) if is_away(&status, what, from) => say_away(what),
         Ok(_) => {}
-        Err(error) => eprintln!("elpis: nobody says whether older {what} are missing: {error:#}"),
+        Err(error) => eprintln!("elpis: cannot determine whether older {what} are missing: {error:#}"),
     }
 }
 
 pub(super) fn say_away(what: &str) {
     eprintln!(
-        "elpis: older {what} may be missing: the history database cannot be reached; `elpis history status` says why"
+        "elpis: older {what} may be missing because the history database is unreachable; see `elpis \
+         history status`"
     );
 }
 
-/// PURE: whether some since that time are only where nobody answers.
+/// Returns whether the history database is unreachable and holds the only copy of some data since `from`.
 fn is_away(status: &Value, what: &str, from: Option<i64>) -> bool {
     let course = if what == "events" { &status["events"] } else { status };
     let moved = course["watermark"].as_i64().unwrap_or(0);
@@ -89,7 +91,8 @@ fn tested(scope: &Scope, look: &Value) -> Result<()> {
         output::line(&output::safe(&format!("{url} can be used: {server} on {host}")));
         if look["same_host"] == true {
             output::line(
-                "it runs on the machine of the main database; `set` takes it with --same-host alone",
+                "it runs on the same host as the main database, so `elpis history set` requires \
+                 --same-host",
             );
         }
     } else {
@@ -103,31 +106,31 @@ fn tested(scope: &Scope, look: &Value) -> Result<()> {
     Ok(())
 }
 
-/// PURE: what an operator reads.
+/// Formats the status of the history database.
 fn said(status: &Value) -> Vec<String> {
     if status["configured"] != true {
         return vec![
-            "there is no history database; `elpis history set --help` says how to name one".to_owned(),
+            "no history database is configured; see `elpis history set --help`".to_owned(),
         ];
     }
     let mut lines = vec![format!(
         "{}: {}",
         place(status),
         match status["problem"].as_str() {
-            None | Some("") => "it answers".to_owned(),
+            None | Some("") => "reachable".to_owned(),
             Some(problem) => problem.to_owned(),
         }
     )];
     lines.push(match status["moves"] == true {
-        true => format!("samples move there after {} days", status["days"]),
-        false => "no more samples move there; those that did can be seen".to_owned(),
+        true => format!("samples are archived after {} days", status["days"]),
+        false => "samples are no longer archived; those already archived remain readable".to_owned(),
     });
     let at = |name: &str| status[name].as_i64().unwrap_or(0);
     lines.push(match (at("copied_until"), at("watermark")) {
-        (0, _) => format!("{} samples copied; the first pass is not over", at("rows")),
-        (copied, 0) => format!("{} samples copied, all before {}", at("rows"), time::show(copied)),
+        (0, _) => format!("{} samples copied; the first pass is still running", at("rows")),
+        (copied, 0) => format!("{} samples copied, complete up to {}", at("rows"), time::show(copied)),
         (copied, moved) => format!(
-            "{} samples copied, all before {}; those before {} are only there",
+            "{} samples copied, complete up to {}; those before {} are only in the history database",
             at("rows"),
             time::show(copied),
             time::show(moved)
@@ -137,31 +140,32 @@ fn said(status: &Value) -> Vec<String> {
     lines
 }
 
-/// PURE: the same of events, unless they never moved.
+/// Formats the archiving status of events, or returns `None` if event archiving is off and has never copied
+/// any.
 fn of_events(status: &Value) -> Option<String> {
     let (days, events) = (status["event_days"].as_i64().unwrap_or(0), &status["events"]);
     let at = |name: &str| events[name].as_i64().unwrap_or(0);
     let moves = match (days, status["moves"] == true) {
         (0, _) if at("rows") == 0 => return None,
-        (0, _) | (_, false) => "no more events move there".to_owned(),
-        (days, true) => format!("events move there after {days} days"),
+        (0, _) | (_, false) => "events are no longer archived".to_owned(),
+        (days, true) => format!("events are archived after {days} days"),
     };
     let only = match at("watermark") {
         0 => String::new(),
-        moved => format!("; most of those before {} are only there", time::show(moved)),
+        moved => format!("; most of those before {} are only in the history database", time::show(moved)),
     };
     Some(format!("{moves}; {} copied{only}", at("rows")))
 }
 
-/// PURE: where it is.
+/// Formats the location of the history database: its URL, or the nodes that run it.
 fn place(status: &Value) -> String {
     let nodes = status["nodes"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let nodes: Vec<&str> = nodes.collect();
     match (status["here"] == true, nodes.split_first()) {
         (false, _) => cell(status, "url"),
         (true, None) => "on the nodes".to_owned(),
-        (true, Some((first, []))) => format!("on {first}, with no other copy yet"),
-        (true, Some((first, others))) => format!("on {first}, with a copy on {}", others.join(" and ")),
+        (true, Some((first, []))) => format!("on {first}, with no replica yet"),
+        (true, Some((first, others))) => format!("on {first}, with a replica on {}", others.join(" and ")),
     }
 }
 
@@ -172,7 +176,7 @@ mod tests {
 
     #[test]
     fn an_operator_reads_how_far_it_is() {
-        assert!(said(&json!({ "configured": false }))[0].contains("there is no history database"));
+        assert!(said(&json!({ "configured": false }))[0].contains("no history database is configured"));
         let mut status = json!({
             "configured": true, "moves": true, "url": "mysql://me@h:3306/old", "days": 30, "problem": "",
             "rows": 5, "copied_until": 0, "watermark": 0,
@@ -180,33 +184,33 @@ mod tests {
         assert_eq!(
             said(&status),
             [
-                "mysql://me@h:3306/old: it answers",
-                "samples move there after 30 days",
-                "5 samples copied; the first pass is not over"
+                "mysql://me@h:3306/old: reachable",
+                "samples are archived after 30 days",
+                "5 samples copied; the first pass is still running"
             ]
         );
-        (status["problem"], status["moves"]) = ("it is away".into(), false.into());
+        (status["problem"], status["moves"]) = ("unreachable".into(), false.into());
         (status["copied_until"], status["watermark"]) = (172_800.into(), 86_400.into());
         let lines = said(&status);
-        assert_eq!(lines[0], "mysql://me@h:3306/old: it is away");
+        assert_eq!(lines[0], "mysql://me@h:3306/old: unreachable");
         status["here"] = true.into();
         for (nodes, said) in [
-            (json!([]), "on the nodes: it is away"),
-            (json!(["n3"]), "on n3, with no other copy yet: it is away"),
-            (json!(["n3", "n2"]), "on n3, with a copy on n2: it is away"),
+            (json!([]), "on the nodes: unreachable"),
+            (json!(["n3"]), "on n3, with no replica yet: unreachable"),
+            (json!(["n3", "n2"]), "on n3, with a replica on n2: unreachable"),
         ] {
             status["nodes"] = nodes;
             assert_eq!(super::said(&status)[0], said);
         }
-        assert!(lines[1].starts_with("no more") && lines[2].contains("are only there"), "{lines:?}");
-        assert!(!is_away(&status, "values", None), "it is not said whether it answers");
+        assert!(lines[1].starts_with("samples are no longer archived") && lines[2].contains("are only in the history database"), "{lines:?}");
+        assert!(!is_away(&status, "values", None), "reachability is unknown");
         status["reachable"] = false.into();
         assert!(is_away(&status, "values", None) && !is_away(&status, "values", Some(86_400)));
-        assert!(!is_away(&status, "events", None), "none has moved");
+        assert!(!is_away(&status, "events", None), "no events have been archived");
         (status["event_days"], status["events"]) = (90.into(), json!({ "rows": 4, "watermark": 0 }));
-        assert_eq!(said(&status)[3], "no more events move there; 4 copied");
+        assert_eq!(said(&status)[3], "events are no longer archived; 4 copied");
         status["moves"] = true.into();
-        assert_eq!(said(&status)[3], "events move there after 90 days; 4 copied");
+        assert_eq!(said(&status)[3], "events are archived after 90 days; 4 copied");
         status["events"]["watermark"] = 86_400.into();
         assert!(said(&status)[3].contains("4 copied; most of those before "));
     }

@@ -1,4 +1,5 @@
-//! `elpis database adopt`, `elpis cluster recover`: an operator gives nodes up that never come back.
+//! `elpis database adopt` and `elpis cluster recover`: recovery after an operator declares nodes permanently
+//! lost.
 
 use super::cluster::said;
 use super::status;
@@ -14,31 +15,32 @@ use std::io::{BufRead, IsTerminal, Read};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Longest line that is read as a confirmation.
+/// Maximum length of a confirmation line in bytes.
 const TYPED: u64 = 4096;
-/// So long the node agent may take to start again as the only node.
+/// Time allowed for the node daemon to restart as the only node.
 const STARTS: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Nodes that are given up for good.
+/// A recovery action that declares nodes permanently lost.
 #[derive(Debug)]
 pub(crate) enum GiveUp {
-    /// So that another copy of the database leads.
+    /// Promotes a replica to primary without waiting for the lost nodes.
     Adopt { node: String, without: Vec<String> },
-    /// So that the cluster goes on without its majority.
+    /// Restarts the cluster from the survivors after quorum is lost.
     Recover { survivors: Vec<String> },
 }
 
-/// What it would cost.
+/// Consequences of a recovery action, shown before it is confirmed.
 pub(crate) struct Costs {
-    /// What is lost, and where each copy stands.
+    /// Description of what will be lost, with the position of each replica.
     pub(crate) text: String,
-    /// Who has to be named, and why.
+    /// Prompt that says which nodes to type as confirmation, and why.
     pub(crate) question: String,
 }
 
 impl GiveUp {
-    /// The way out that the status shows, after two minutes; `None` = there is none, or nothing is wrong.
+    /// Returns the recovery action that the status suggests, which happens two minutes into an outage.
+    /// Returns `None` if there is no outage or no suggestion.
     pub(crate) fn shown(status: &Status) -> Option<GiveUp> {
         let majority = status.majority.as_ref().map(|line| &line.command);
         let primary = status.database.as_ref().and_then(|line| line.waits.as_ref()).map(|line| &line.command);
@@ -54,7 +56,8 @@ impl GiveUp {
         }
     }
 
-    /// Orders it when `confirm` names the lost nodes; without it, says what it would cost.
+    /// Performs the action if `confirm` names the lost nodes. Without `confirm`, only returns its
+    /// consequences.
     async fn order(&self, cluster: &Cluster, confirm: Option<&str>) -> Result<Value> {
         let (path, mut body) = match self {
             GiveUp::Adopt { node, without } => {
@@ -76,14 +79,14 @@ impl GiveUp {
         let text = format!("{}\n{}", output::cell(&choice, "text"), status::positions(&choice["positions"]));
         let question = match self {
             GiveUp::Adopt { .. } => {
-                format!("type the name of the lost primary ({}) to go on: ", output::cell(&choice, "primary"))
+                format!("type the name of the lost primary ({}) to continue: ", output::cell(&choice, "primary"))
             }
             GiveUp::Recover { .. } => {
                 let gone = choice["gone"].as_array().into_iter().flatten().filter_map(Value::as_str);
                 let gone = gone.collect::<Vec<_>>().join(",");
                 format!(
-                    "These nodes must be powered off, and must never start again with the disks they have: {}\n\
-                     type their names, with commas, to state that they are powered off: ",
+                    "These nodes must be powered off, and must never start again with their current \
+                     disks: {}\ntype their names, comma-separated, to confirm they are powered off: ",
                     output::safe(&gone)
                 )
             }
@@ -91,17 +94,17 @@ impl GiveUp {
         Ok(Costs { text, question })
     }
 
-    /// Does it. The node agent's answer, and what follows in words.
+    /// Performs the action. Returns the node daemon's response and a message that describes the next steps.
     pub(crate) async fn confirm(&self, cluster: &Cluster, typed: &str) -> Result<(Value, String)> {
         let done = self.order(cluster, Some(typed)).await?;
         let node = output::cell(&done, "node");
         let text = match self {
             GiveUp::Adopt { .. } => {
-                format!("{node} becomes the database's primary; `elpis cluster status` shows when")
+                format!("{node} is becoming the primary database; `elpis cluster status` shows the progress")
             }
             GiveUp::Recover { .. } => format!(
-                "{node} is the only node of generation {}; `elpis cluster status` says when the database is open; \
-                 let others in with: elpis cluster add-node",
+                "{node} is now the only node (generation {}); `elpis cluster status` shows when the \
+                 database is available; add nodes with: elpis cluster add-node",
                 output::cell(&done, "generation")
             ),
         };
@@ -137,12 +140,12 @@ async fn ordered(
     }
     let confirm = match confirm {
         Some(names) => names,
-        None => typed(&costs.question, "--confirm and the names")?,
+        None => typed(&costs.question, "--confirm and the node names")?,
     };
     order.confirm(cluster, &confirm).await
 }
 
-/// Waits until the node has started as the only one.
+/// Waits until the node has restarted as the master of the given generation.
 pub(super) async fn leads(cluster: &Cluster, generation: u64) -> Result<()> {
     let begin = Instant::now();
     loop {
@@ -155,20 +158,20 @@ pub(super) async fn leads(cluster: &Cluster, generation: u64) -> Result<()> {
         }
         ensure!(
             begin.elapsed() < STARTS,
-            "the order is written, but the node does not lead after {} s: see whether its node agent was started again, \
-             and its log",
+            "the request was recorded, but the node is not the master after {} s; check that its node \
+             daemon has restarted, and see its log",
             STARTS.as_secs()
         );
         sleep(LOOK).await;
     }
 }
 
-/// What a person types; a script gives it as an `option`.
+/// Reads a confirmation from the terminal. Without a terminal, the error tells scripts to use `option`.
 pub(super) fn typed(question: &str, option: &str) -> Result<String> {
     let mut input = std::io::stdin().lock();
     ensure!(
         std::io::stdin().is_terminal(),
-        "nothing was changed: confirm with {option}, or by typing in a terminal"
+        "nothing was changed: confirm with {option}, or run the command in a terminal"
     );
     output::print(question);
     let mut line = String::new();
@@ -187,7 +190,7 @@ mod tests {
     fn the_way_out_is_the_one_that_the_status_shows() {
         let line = |command: &str| MajorityLine { command: command.into(), ..MajorityLine::default() };
         let mut status = Status { majority: Some(line("")), ..Status::default() };
-        assert!(GiveUp::shown(&status).is_none(), "not in the first two minutes");
+        assert!(GiveUp::shown(&status).is_none(), "no action is suggested in the first two minutes");
         status.majority = Some(line("elpis cluster recover --survivors n3"));
         let shown = GiveUp::shown(&status);
         assert!(matches!(shown, Some(GiveUp::Recover { survivors }) if survivors == ["n3"]));

@@ -1,4 +1,4 @@
-//! `elpis maintenance run`: has jobs run, and waits for their end.
+//! `elpis housekeeping run`: triggers the housekeeping jobs and waits for them to finish.
 
 use crate::cli::{Maintain, Scope};
 use crate::find::Cluster;
@@ -10,9 +10,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const LOOK: Duration = Duration::from_millis(500);
-/// A worker begins within seconds, and after a takeover within a few more.
+/// Time allowed for a job to start. A worker normally starts it within seconds, or slightly later after a
+/// failover.
 const BEGIN: Duration = Duration::from_secs(60);
-/// Longer than the jobs may take.
+/// Time allowed for the jobs to finish. It exceeds their own time limits.
 const END: Duration = Duration::from_secs(2 * 3600);
 
 pub(super) async fn run(cluster: &Cluster, scope: &Scope, order: Maintain) -> Result<()> {
@@ -32,7 +33,7 @@ pub(super) async fn run(cluster: &Cluster, scope: &Scope, order: Maintain) -> Re
     Ok(())
 }
 
-/// Waits until jobs that were asked for have run; their rows.
+/// Waits until the requested jobs have run, and returns their status rows.
 pub(super) async fn ended(cluster: &Cluster, names: &[&str]) -> Result<Vec<Value>> {
     let begin = Instant::now();
     let mut waits_since = begin;
@@ -49,19 +50,19 @@ pub(super) async fn ended(cluster: &Cluster, names: &[&str]) -> Result<Vec<Value
         }
         if waits_since.elapsed() > BEGIN {
             bail!(
-                "nobody has begun it for {} s; `elpis cluster status` shows whether a worker runs. It begins as soon as \
-                 one does",
+                "the job has not started after {} s; it will start as soon as a worker is running (see \
+                 `elpis cluster status`)",
                 BEGIN.as_secs()
             );
         }
         if begin.elapsed() > END {
-            bail!("it still runs after {} h; `elpis job list` shows how it goes", END.as_secs() / 3600);
+            bail!("the job is still running after {} h; `elpis job list` shows its status", END.as_secs() / 3600);
         }
         sleep(LOOK).await;
     }
 }
 
-/// PURE: in one line, and whether something failed.
+/// Returns a one-line summary of the jobs, and whether any of them failed.
 fn said(jobs: &[Value]) -> (String, bool) {
     let failed = |job: &&Value| job["state"] != "done";
     let line = |job: &Value| {
@@ -70,9 +71,9 @@ fn said(jobs: &[Value]) -> (String, bool) {
     };
     let bad: Vec<String> = jobs.iter().filter(failed).map(line).collect();
     if !bad.is_empty() {
-        return (format!("maintenance failed: {}. It is tried again by itself", bad.join("; ")), true);
+        return (format!("housekeeping failed: {}. It will be retried automatically", bad.join("; ")), true);
     }
-    (format!("maintenance done: {}", jobs.iter().map(line).collect::<Vec<_>>().join("; ")), false)
+    (format!("housekeeping done: {}", jobs.iter().map(line).collect::<Vec<_>>().join("; ")), false)
 }
 
 #[cfg(test)]
@@ -87,9 +88,9 @@ mod tests {
         let other = |state| job("compaction", state, "nothing is due");
         assert_eq!(
             said(&[purge.clone(), other("done")]),
-            ("maintenance done: purge: 3 rows deleted; compaction: nothing is due".to_owned(), false)
+            ("housekeeping done: purge: 3 rows deleted; compaction: nothing is due".to_owned(), false)
         );
         let (text, failed) = said(&[purge, other("failed")]);
-        assert!(failed && text.starts_with("maintenance failed: compaction: nothing is due."), "{text}");
+        assert!(failed && text.starts_with("housekeeping failed: compaction: nothing is due."), "{text}");
     }
 }

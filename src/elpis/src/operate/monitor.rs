@@ -1,4 +1,5 @@
-//! Agents, modules, checks, events, the ledger: through the API's local socket.
+//! Commands for agents, modules, checks, events, jobs, retention and the run history. They use the API's
+//! local socket.
 
 use super::{change, history, text_file, time};
 use crate::cli::{Agent, Check, CheckAdd, Event, Job, Keep, Ledger, Module, Scope};
@@ -12,9 +13,9 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Longest file of checks.
+/// Maximum size of a file of checks in bytes.
 const LONGEST: u64 = 4 << 20;
-/// Checks a request.
+/// Maximum number of checks in one bulk request.
 const BULK: usize = 5_000;
 
 pub(super) async fn agent(cluster: &Cluster, scope: &Scope, order: Agent) -> Result<()> {
@@ -38,7 +39,7 @@ pub(super) async fn agent(cluster: &Cluster, scope: &Scope, order: Agent) -> Res
             let body = json!({ "name": name, "settings": change::wanted(&settings)? });
             let added = cluster.api(Method::POST, "/api/v1/agents", Some(&body)).await?;
             let text = match added["new"].as_bool() {
-                Some(false) => format!("agent {name} was there already; nothing was changed"),
+                Some(false) => format!("agent {name} already exists; nothing was changed"),
                 _ => format!("agent {name} added"),
             };
             done(scope, &added, &text);
@@ -55,10 +56,11 @@ pub(super) async fn agent(cluster: &Cluster, scope: &Scope, order: Agent) -> Res
         }
         Agent::Delete { agent, yes } => {
             let key = agent.key();
-            ensure!(!key.is_empty(), "which agent? Its name is empty; `elpis agent list` shows all");
+            ensure!(!key.is_empty(), "the agent name is empty; `elpis agent list` shows all agents");
             let path = format!("/api/v1/agents/{}", encoded(&key));
             let one = cluster.api(Method::GET, &path, None).await?;
-            // What is only shown so, or a bare id, the API refuses to delete, and says what to write.
+            // The API refuses to delete by alias or bare ID and explains what to use instead, so those are
+            // passed on unchanged.
             let mut meant = key.clone();
             if one["name"] == key.as_str() || key.starts_with("id:") {
                 let (name, alias) = (cell(&one, "name"), cell(&one, "alias"));
@@ -74,18 +76,20 @@ pub(super) async fn agent(cluster: &Cluster, scope: &Scope, order: Agent) -> Res
     Ok(())
 }
 
-/// The agent that is meant. A bare id is understood for now.
+/// Looks up an agent. A bare ID is still accepted for now, with a warning.
 async fn find_agent(cluster: &Cluster, key: &str) -> Result<Value> {
     let one = cluster.api(Method::GET, &format!("/api/v1/agents/{}", encoded(key)), None).await?;
     if key.parse::<u64>().is_ok() && one["name"] != key && one["alias"] != key {
         eprintln!(
-            "elpis: no agent is named {key}; this is the one with that id. Write id:{key}: a number alone is a name."
+            "elpis: no agent is named {key}, so the agent with that ID is used. Write id:{key} \
+             instead, because a bare number is treated as a name."
         );
     }
     Ok(one)
 }
 
-/// The same for an option: as the API takes it.
+/// Returns the query parameter for an `--agent` option, prefixed with `separator`. A bare ID is resolved as
+/// in [`find_agent`].
 async fn of_agent(cluster: &Cluster, key: Option<String>, sign: char) -> Result<String> {
     match key {
         None => Ok(String::new()),
@@ -96,7 +100,7 @@ async fn of_agent(cluster: &Cluster, key: Option<String>, sign: char) -> Result<
     }
 }
 
-/// Says what is about to be deleted; a person is asked.
+/// Prints what is about to be deleted. In a terminal, prompts for confirmation unless `yes` is set.
 fn confirm(what: &str, yes: bool) -> Result<()> {
     let what = output::safe(what);
     if yes || !std::io::stdin().is_terminal() {
@@ -126,7 +130,7 @@ fn show_agent(scope: &Scope, agent: &Value, modules: &Value) {
     ));
     for remark in agent["not_understood"].as_array().into_iter().flatten() {
         output::line(&format!(
-            "not understood in its files: {}: {}",
+            "invalid data in its reports: {}: {}",
             cell(remark, "module"),
             cell(remark, "text")
         ));
@@ -153,7 +157,7 @@ fn show_module(scope: &Scope, module: &Value) {
     change::settings(scope, &module["settings"]);
 }
 
-/// A time range behind a question mark.
+/// Returns the query parameters for a time range, each prefixed with `&`.
 fn part(from: Option<i64>, to: Option<i64>) -> String {
     let ends = [("from", from), ("to", to)].into_iter();
     ends.filter_map(|(name, at)| at.map(|at| format!("&{name}={at}"))).collect()
@@ -174,7 +178,7 @@ pub(super) async fn module(cluster: &Cluster, scope: &Scope, order: Module) -> R
             let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
             let path = format!("/api/v1/modules/{id}/history?limit={limit}{}", part(from, to));
             let values = cluster.api(Method::GET, &path, None).await?;
-            list(scope, &values, &["timestamp", "value"], "no stored values in this time");
+            list(scope, &values, &["timestamp", "value"], "no samples in this time range");
             history::say_if_away(cluster, "values", &values, limit, from).await;
         }
         Module::Data { id, from, to, points } => {
@@ -187,7 +191,7 @@ pub(super) async fn module(cluster: &Cluster, scope: &Scope, order: Module) -> R
                     scope,
                     &past["points"],
                     &["from", "to", "min", "mean", "max"],
-                    "no values in this time",
+                    "no samples in this time range",
                 ),
             }
             if past["history_away"] == true {
@@ -201,7 +205,7 @@ pub(super) async fn module(cluster: &Cluster, scope: &Scope, order: Module) -> R
         }
         Module::Run { id } => {
             cluster.api(Method::POST, &format!("/api/v1/modules/{id}/run"), Some(&json!({}))).await?;
-            done(scope, &json!({ "run": id }), &format!("module {id} runs now"));
+            done(scope, &json!({ "run": id }), &format!("module {id} will run now"));
         }
         Module::Delete { id, yes } => {
             let one = cluster.api(Method::GET, &format!("/api/v1/modules/{id}"), None).await?;
@@ -235,7 +239,7 @@ pub(super) async fn check(cluster: &Cluster, scope: &Scope, order: Check) -> Res
             let (stand, new) = add_all(cluster, checks).await?;
             let text = match stand - new {
                 0 => format!("{new} checks added{}", every(interval)),
-                old => format!("{new} checks added, {old} were there already and are unchanged"),
+                old => format!("{new} checks added; {old} already existed and were not changed"),
             };
             done(scope, &json!({ "added": stand, "new": new }), &text);
         }
@@ -246,7 +250,7 @@ pub(super) async fn check(cluster: &Cluster, scope: &Scope, order: Check) -> Res
             let (id, name, agent) = (cell(&added, "id"), cell(&added, "name"), cell(&added, "agent"));
             let text = match added["new"].as_bool() {
                 Some(false) => {
-                    format!("check {id} ({name}) of agent {agent} was there already; nothing was changed")
+                    format!("check {id} ({name}) of agent {agent} already exists; nothing was changed")
                 }
                 _ => format!("check {id} ({name}) added to agent {agent}{}", every(interval)),
             };
@@ -256,12 +260,12 @@ pub(super) async fn check(cluster: &Cluster, scope: &Scope, order: Check) -> Res
     Ok(())
 }
 
-/// How `--interval` was understood, as the end of a sentence.
+/// Formats the parsed `--interval` as a suffix for a confirmation message.
 fn every(interval_s: Option<u32>) -> String {
     interval_s.map_or_else(String::new, |seconds| format!(", to run every {}", format_duration(seconds)))
 }
 
-/// Adds many checks; returns how many of them stand now, and how many are new.
+/// Adds checks in bulk. Returns how many of them now exist, and how many of those are new.
 pub(crate) async fn add_all(cluster: &Cluster, checks: Vec<Value>) -> Result<(u64, u64)> {
     let (mut stand, mut new) = (0, 0);
     for part in checks.chunks(BULK) {
@@ -287,12 +291,13 @@ fn body(check: &str, agent: Option<&str>, name: Option<&str>, interval: Option<u
     body
 }
 
-/// Lines with a check; empty ones and those with # are left out.
+/// Reads checks from a file, one per line. Empty lines and lines that start with `#` are skipped.
 fn lines(file: &Path) -> Result<Vec<String>> {
     Ok(checks_in(&text_file::read(file, LONGEST)?))
 }
 
-/// Checks of a list, without comments. Word processors turn quotes round, spreadsheets put some around a whole line.
+/// Parses a list of checks, skipping comments. Undoes the curly quotes of word processors and the quotes that
+/// spreadsheets put around a whole line.
 fn checks_in(text: &str) -> Vec<String> {
     let straight = text.replace(['\u{201c}', '\u{201d}', '\u{201e}'], "\"").replace('\u{a0}', " ");
     let lines = straight.split(['\n', '\r']).map(|line| line.trim().trim_end_matches([';', ',']).trim_end());
@@ -303,7 +308,7 @@ fn checks_in(text: &str) -> Vec<String> {
     lines.map(bare).filter(|line| !line.is_empty() && !line.starts_with('#')).collect()
 }
 
-/// How long data is kept; changes what is named.
+/// Changes the retention settings that are given, and prints all of them.
 pub(super) async fn keep(cluster: &Cluster, scope: &Scope, keep: &Keep) -> Result<()> {
     let path = "/api/v1/keep";
     let mut body = json!({});
@@ -324,14 +329,14 @@ pub(super) async fn keep(cluster: &Cluster, scope: &Scope, keep: &Keep) -> Resul
         false => cluster.api(Method::GET, path, None).await?,
     };
     let days = |name: &str| match kept[name].as_u64() {
-        Some(0) => format!("{name} for ever"),
+        Some(0) => format!("{name} forever"),
         _ => format!("{name} {} days", cell(&kept, name)),
     };
     let thinned = match kept["compact_after"].as_u64() {
-        None | Some(0) => "no numbers are thinned out".to_owned(),
+        None | Some(0) => "numeric data is not downsampled".to_owned(),
         Some(after) => {
             format!(
-                "numbers are thinned out after {after} days, to a few in {} h",
+                "numeric data is downsampled after {after} days, to a few samples per {} h",
                 cell(&kept, "compact_step")
             )
         }
@@ -347,7 +352,7 @@ pub(super) async fn job(cluster: &Cluster, scope: &Scope, order: Job) -> Result<
         Job::List => {
             let jobs = cluster.api(Method::GET, "/api/v1/jobs", None).await?;
             let fields = ["name", "node", "state", "started", "took_ms", "next_run", "result"];
-            list(scope, &jobs, &fields, "no worker has taken a job yet");
+            list(scope, &jobs, &fields, "no worker has picked up a job yet");
         }
         Job::Run { name } => {
             let path = format!("/api/v1/jobs/{}/run", encoded(&name));
@@ -355,7 +360,7 @@ pub(super) async fn job(cluster: &Cluster, scope: &Scope, order: Job) -> Result<
             done(
                 scope,
                 &asked,
-                &format!("job {name} begins in a few seconds; `elpis job list` shows how it goes"),
+                &format!("job {name} will start in a few seconds; `elpis job list` shows its status"),
             );
         }
     }
@@ -389,17 +394,17 @@ pub(super) async fn event(cluster: &Cluster, scope: &Scope, order: Event) -> Res
         }
         Event::Mark { ids, state, note } => {
             let body = json!({ "state": state, "note": note });
-            done(scope, &cluster.api(Method::POST, &path(&ids), Some(&body)).await?, "marked");
+            done(scope, &cluster.api(Method::POST, &path(&ids), Some(&body)).await?, "status updated");
         }
         Event::Note { id, text } => {
             let noted = cluster.api(Method::POST, &path(&[id]), Some(&json!({ "note": text }))).await?;
-            done(scope, &noted, "noted");
+            done(scope, &noted, "note added");
         }
     }
     Ok(())
 }
 
-/// What people have made of an event, for a table: its state, and the last note behind its text.
+/// Prepares an event for a table: adds the name of its state, and appends the latest note to its text.
 fn in_words(event: &mut Value) {
     event["state"] = json!(match event["status"].as_u64() {
         Some(0) => "new",
@@ -413,7 +418,7 @@ fn in_words(event: &mut Value) {
     }
 }
 
-/// Exit code 1 when a slot was recorded twice: that must never be.
+/// Prints the run history report. The exit code is 1 if a slot was recorded twice, which must never happen.
 pub(super) async fn ledger(cluster: &Cluster, scope: &Scope, order: Ledger) -> Result<ExitCode> {
     let Ledger::Check { from, to } = order;
     let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
@@ -424,11 +429,13 @@ pub(super) async fn ledger(cluster: &Cluster, scope: &Scope, order: Ledger) -> R
         output::print(&ledger_text(&report));
     }
     let twice =
-        report["recorded_twice"].as_u64().context("the API sent no ledger; use programs of one version")?;
+        report["recorded_twice"].as_u64().context("the API returned no run history; make sure that the command and the cluster have the same \
+         version")?;
     Ok(if twice == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The ledger between two times (Unix seconds); without: since the cluster started, until now.
+/// Fetches the run history report for a range in Unix seconds. The default range is from the start of the
+/// cluster until now.
 pub(crate) async fn ledger_report(cluster: &Cluster, from: Option<i64>, to: Option<i64>) -> Result<Value> {
     let parts = [("from", from), ("to", to)];
     let query: Vec<String> = parts.iter().filter_map(|(name, t)| t.map(|t| format!("{name}={t}"))).collect();
@@ -463,7 +470,7 @@ pub(super) fn list(scope: &Scope, answer: &Value, fields: &[&str], nothing: &str
     output::print(&output::table(&head, &rows, nothing));
 }
 
-/// Characters of a value in a list; `--json` has it whole.
+/// Maximum number of characters in a table cell. `--json` prints the full value.
 const WIDEST: usize = 80;
 
 pub(super) fn short(text: String) -> String {
@@ -491,7 +498,7 @@ pub(super) fn done(scope: &Scope, answer: &Value, text: &str) {
     }
 }
 
-/// Percent-encoding for one part of a path or query.
+/// Percent-encodes a path segment or query value.
 pub(super) fn encoded(text: &str) -> String {
     let mut out = String::new();
     for byte in text.bytes() {

@@ -1,4 +1,4 @@
-//! People who may sign in to the console.
+//! `elpis user …`: manages the users of the console.
 
 use super::monitor::{done, encoded, list};
 use super::secret;
@@ -12,7 +12,7 @@ pub(super) async fn user(cluster: &Cluster, scope: &Scope, order: User) -> Resul
     match order {
         User::List => {
             let users = cluster.api(Method::GET, "/api/v1/users", None).await?;
-            list(scope, &users, &["name", "full_name", "role", "last_sign_in"], "nobody may sign in yet");
+            list(scope, &users, &["name", "full_name", "role", "last_sign_in"], "no users yet");
         }
         User::Add { name, role, password_file } => {
             let mut body = json!({ "name": name, "role": role });
@@ -20,26 +20,26 @@ pub(super) async fn user(cluster: &Cluster, scope: &Scope, order: User) -> Resul
                 body["password"] = given.into();
             }
             let said = cluster.api(Method::POST, "/api/v1/users", Some(&body)).await?;
-            let password = said["password"].as_str().unwrap_or("of that file");
-            done(scope, &said, &format!("user {name} ({role}) may sign in with the password {password}"));
+            let password = said["password"].as_str().unwrap_or("from the file");
+            done(scope, &said, &format!("user {name} ({role}) created with the password {password}"));
         }
         User::Set { name, role } => {
             let path = format!("/api/v1/users/{}", encoded(&name));
             let said = cluster.api(Method::PATCH, &path, Some(&json!({ "role": role }))).await?;
-            done(scope, &said, &format!("user {name} is {role} now"));
+            done(scope, &said, &format!("user {name} now has the role {role}"));
         }
         User::Delete { name } => {
             let said =
                 cluster.api(Method::DELETE, &format!("/api/v1/users/{}", encoded(&name)), None).await?;
-            done(scope, &said, &format!("user {name} is locked out; all sessions have ended"));
+            done(scope, &said, &format!("user {name} deleted; all their sessions have ended"));
         }
         User::ResetPassword { name, password_file } => {
             let given = password_file.map(|file| secret::chosen(&file)).transpose()?;
             let body = given.map_or_else(|| json!({}), |password| json!({ "password": password }));
             let path = format!("/api/v1/users/{}/password", encoded(&name));
             let said = cluster.api(Method::POST, &path, Some(&body)).await?;
-            let password = said["password"].as_str().unwrap_or("of that file");
-            done(scope, &said, &format!("user {name} has the password {password}; all sessions have ended"));
+            let password = said["password"].as_str().unwrap_or("from the file");
+            done(scope, &said, &format!("user {name} now has the password {password}; all their sessions have ended"));
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Passwords come from files, from standard input, or are typed: a command line is seen by every user of the machine.
+//! Reads passwords from files, standard input or the terminal. They are never arguments, because every user
+//! of the machine can see command lines.
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
@@ -9,11 +10,11 @@ use std::path::Path;
 
 const LONGEST: u64 = 4_096;
 
-/// The same for one that is new: typed, it is asked for twice.
+/// Reads a new password like [`read`]. On a terminal, it must be entered twice.
 pub(crate) fn chosen(file: &Path) -> Result<String> {
     let password = read(Some(file))?;
     if file == Path::new("-") && std::io::stdin().is_terminal() {
-        ensure!(ask("The same again: ")? == password, "nothing was done: the second one was another");
+        ensure!(ask("Repeat password: ")? == password, "the passwords do not match; nothing was changed");
     }
     Ok(password)
 }
@@ -23,21 +24,22 @@ fn ask(question: &str) -> Result<String> {
     typed(&File::from(std::io::stdin().as_fd().try_clone_to_owned()?))
 }
 
-/// A line of a terminal, which does not show it.
+/// Reads a line from a terminal with echo turned off.
 fn typed(terminal: &File) -> Result<String> {
-    let before = tcgetattr(terminal).context("the terminal cannot be asked")?;
+    let before = tcgetattr(terminal).context("cannot read the terminal settings")?;
     let mut silent = before.clone();
     silent.local_flags.remove(LocalFlags::ECHO);
     silent.local_flags.insert(LocalFlags::ECHONL);
-    tcsetattr(terminal, SetArg::TCSAFLUSH, &silent).context("the terminal would show it")?;
+    tcsetattr(terminal, SetArg::TCSAFLUSH, &silent).context("cannot turn off terminal echo")?;
     let mut line = String::new();
     let read = BufReader::new(terminal.take(LONGEST)).read_line(&mut line);
-    tcsetattr(terminal, SetArg::TCSANOW, &before).context("the terminal stays silent: type `reset`")?;
+    tcsetattr(terminal, SetArg::TCSANOW, &before).context("cannot restore terminal echo; run `reset`")?;
     read.context("cannot read the password")?;
     Ok(line.trim_end_matches(['\n', '\r']).to_owned())
 }
 
-/// Reads a password; `None` or "-" = standard input. One line end at the end is not part of it.
+/// Reads a password from a file, or from standard input for `None` or "-". One trailing line break is
+/// removed.
 pub(crate) fn read(file: Option<&Path>) -> Result<String> {
     let mut text = String::new();
     match file.filter(|path| *path != Path::new("-")) {
@@ -55,7 +57,7 @@ pub(crate) fn read(file: Option<&Path>) -> Result<String> {
         }
     }
     if text.len() as u64 > LONGEST {
-        bail!("that is no password: more than {LONGEST} bytes");
+        bail!("the password is longer than {LONGEST} bytes");
     }
     Ok(text.strip_suffix('\n').map(|t| t.strip_suffix('\r').unwrap_or(t)).unwrap_or(&text).to_owned())
 }
@@ -79,11 +81,11 @@ mod tests {
             person.write_all(b"correct horse\n").unwrap();
             let mut seen = [0; 64];
             let length = person.read(&mut seen).unwrap();
-            // It stays at its terminal, which is gone with it.
+            // Return the master side to keep it open, because closing it destroys the terminal.
             (String::from_utf8_lossy(&seen[..length]).into_owned(), person)
         });
         assert_eq!(typed(&terminal).unwrap(), "correct horse");
-        assert!(shows(&terminal), "it stays silent");
+        assert!(shows(&terminal), "echo was not restored");
         assert_eq!(types.join().unwrap().0, "\r\n");
     }
 }

@@ -1,4 +1,4 @@
-//! `elpis cluster status` as text.
+//! Formats the output of `elpis cluster status`, `elpis cluster profile` and `elpis cluster roles`.
 
 use super::time;
 use crate::find::Cluster;
@@ -9,10 +9,10 @@ use serde_json::Value;
 use std::time::Duration;
 
 const REDRAW: Duration = Duration::from_secs(1);
-/// Failovers and events shown.
+/// Number of recent failovers and primary changes that are listed.
 const NEWEST: usize = 5;
 
-/// Redraws every second; with JSON one line a second.
+/// Redraws the status every second, or prints one line of JSON per second.
 pub(super) async fn watch(cluster: &Cluster, as_json: bool) -> Result<()> {
     loop {
         let seen = cluster.node(Method::GET, "/v1/status", None).await;
@@ -29,11 +29,12 @@ pub(super) async fn watch(cluster: &Cluster, as_json: bool) -> Result<()> {
     }
 }
 
-/// The whole status.
+/// Formats the complete cluster status.
 pub(super) fn text(seen: &Value) -> String {
     match seen["state"].as_str() {
         Some("no-cluster") => {
-            return "this node is in no cluster: `elpis cluster init` makes one, `elpis join` enters one\n"
+            return "this node is not in a cluster; create one with `elpis cluster init`, or join one with \
+             `elpis join`\n"
                 .into();
         }
         Some("joining") => return "this node is joining a cluster\n".into(),
@@ -52,8 +53,8 @@ pub(super) fn text(seen: &Value) -> String {
     );
     let reason = seen["reason"].as_str().filter(|r| !r.is_empty()).map(|r| format!(": {}", safe(r)));
     text.push_str(&match seen["can_lose"].as_u64() {
-        Some(1) => format!("can lose 1 node{}\n", reason.unwrap_or_default()),
-        other => format!("can lose {} nodes{}\n", other.unwrap_or(0), reason.unwrap_or_default()),
+        Some(1) => format!("tolerates 1 node failure{}\n", reason.unwrap_or_default()),
+        other => format!("tolerates {} node failures{}\n", other.unwrap_or(0), reason.unwrap_or_default()),
     });
     text.push_str(&majority(&seen["majority"]));
     let shards = &seen["shards"];
@@ -63,12 +64,12 @@ pub(super) fn text(seen: &Value) -> String {
     let accounts = &seen["database"]["accounts"];
     if accounts.is_object() {
         let (made, wanted) = (cell(accounts, "made"), cell(accounts, "wanted"));
-        text.push_str(&format!("{made} of {wanted} database accounts made\n"));
+        text.push_str(&format!("{made} of {wanted} database accounts created\n"));
     }
     text.push_str(&database(&seen["database"]));
     for (address, node) in seen["addresses"].as_object().into_iter().flatten() {
-        let node = node.as_str().filter(|node| !node.is_empty()).unwrap_or("nobody yet");
-        text.push_str(&format!("address {} given to {}\n", safe(address), safe(node)));
+        let node = node.as_str().filter(|node| !node.is_empty()).unwrap_or("no node yet");
+        text.push_str(&format!("virtual IP {} assigned to {}\n", safe(address), safe(node)));
     }
     text.push_str(&waiting(seen));
     text.push('\n');
@@ -81,42 +82,44 @@ pub(super) fn text(seen: &Value) -> String {
     text
 }
 
-/// Machines that say they wait to be let in, and the one that is let in.
+/// Formats the machines that are waiting to join, and the progress of the one being added.
 fn waiting(seen: &Value) -> String {
     let mut text = String::new();
     for one in seen["waiting"].as_array().into_iter().flatten() {
         let (name, address) = (cell(one, "name"), cell(one, "address"));
         text.push_str(&format!(
-            "{name} at {address} waits to be let in: elpis cluster accept {address} and the words on its screen\n"
+            "{name} at {address} is waiting to join: run elpis cluster accept {address} with the join \
+             code on its screen\n"
         ));
         if one["live"] == true {
-            text.push_str("  it runs from its medium and forgets all at a restart: install it first, by the key i of its screen\n");
+            text.push_str("  it is running from the install media and loses all data on reboot; install it first by \
+             pressing i on its screen\n");
         }
     }
     let accept = &seen["accept"];
     let step = accept["step"].as_str().unwrap_or_default();
     if !step.is_empty() {
-        text.push_str(&format!("{} is let in, step {}\n", cell(accept, "address"), safe(step)));
+        text.push_str(&format!("{} is being added, step {}\n", cell(accept, "address"), safe(step)));
     }
     text
 }
 
-/// How quickly a silent node is given up.
+/// Formats the timing profile, which determines how quickly an unresponsive node is declared down.
 fn profile_line(profile: &Value) -> String {
     let Some(wanted) = profile["wanted"].as_str() else { return String::new() };
     let mut text = format!("profile {}", safe(wanted));
     if profile["settled"] == false {
         let claim = cell(profile, "claim");
-        text.push_str(&format!(" ordered, leases still count by {claim}"));
+        text.push_str(&format!(" requested, leases still use {claim}"));
         if let Some(waits) = profile["waits"].as_str().filter(|waits| !waits.is_empty()) {
-            text.push_str(&format!("; waits for {}", safe(waits)));
+            text.push_str(&format!("; waiting for {}", safe(waits)));
         }
     }
     text.push('\n');
     text
 }
 
-/// `elpis cluster profile`: the profile, and what the machines leave.
+/// Formats the output of `elpis cluster profile`: the timing profile and each node's measured latencies.
 pub(super) fn profile(seen: &Value) -> String {
     if !seen["profile"].is_object() {
         return text(seen);
@@ -144,40 +147,40 @@ pub(super) fn profile(seen: &Value) -> String {
     let rows: Vec<Vec<String>> = seen["nodes"].as_array().into_iter().flatten().map(row).collect();
     let head = [
         "name",
-        "runs with",
+        "profile",
         "fits",
-        "over",
-        "longest stall",
-        "1 in 1,000",
-        "disk, 1 in 100",
-        "handshake, 1 in 10",
-        "to the master, 1 in 100",
+        "measured over",
+        "stall max",
+        "stall p99.9",
+        "disk sync p99",
+        "handshake p90",
+        "master rtt p99",
     ];
     let fits = match seen["profile"]["fits"].as_str() {
-        Some(fits) if !fits.is_empty() => format!("what is measured fits {}\n", safe(fits)),
+        Some(fits) if !fits.is_empty() => format!("the measured latencies fit profile {}\n", safe(fits)),
         _ => String::new(),
     };
     format!("{}{fits}\n{}", profile_line(&seen["profile"]), output::table(&head, &rows, "no nodes"))
 }
 
-/// Most voters are away: since when, and the way out.
+/// Formats a loss of quorum: when it began, and how to recover.
 fn majority(line: &Value) -> String {
     if !line.is_object() {
         return String::new();
     }
     let since = time::show_ms(line["since"].as_i64().unwrap_or(0));
-    let mut text = format!("NO MAJORITY (no master heard since {since})\n");
+    let mut text = format!("NO QUORUM (no contact with a master since {since})\n");
     match line["command"].as_str().filter(|command| !command.is_empty()) {
         Some(command) => {
             let on = cell(line, "on");
-            text.push_str(&format!("  if they are lost for good, on {on}: {}\n", safe(command)));
+            text.push_str(&format!("  if the missing nodes are permanently lost, run on {on}: {}\n", safe(command)));
         }
-        None => text.push_str("  start them; a way without them is shown after 2 minutes\n"),
+        None => text.push_str("  start the missing nodes; a command to recover without them appears after 2 minutes\n"),
     }
     text
 }
 
-/// The database that the nodes run, in a line.
+/// Formats the state of the database that the nodes run.
 fn database(database: &Value) -> String {
     if !database["primary"].is_string() {
         return String::new();
@@ -185,10 +188,10 @@ fn database(database: &Value) -> String {
     let set: Vec<String> =
         database["ack_set"].as_array().into_iter().flatten().filter_map(Value::as_str).map(safe).collect();
     let mode = match database["mode"].as_str() {
-        _ if database["failing_over"] == true => "its primary is being replaced".to_owned(),
-        Some("single") => "ONE COPY: its loss is a loss of data; add a node".to_owned(),
-        Some("waiting") => format!("{} follow, not proved yet that they hold all", set.join(", ")),
-        _ => format!("every commit is also on one of {}", set.join(", ")),
+        _ if database["failing_over"] == true => "failover in progress".to_owned(),
+        Some("single") => "NO REPLICA: losing this node loses data; add a node".to_owned(),
+        Some("waiting") => format!("replicating to {}, not yet confirmed to be in sync", set.join(", ")),
+        _ => format!("every commit is replicated to one of {}", set.join(", ")),
     };
     let (primary, epoch) = (cell(database, "primary"), cell(database, "epoch"));
     if database["waits"].is_object() {
@@ -197,28 +200,28 @@ fn database(database: &Value) -> String {
     format!("database: primary {primary}, epoch {epoch}; {mode}\n")
 }
 
-/// Nobody leads: who is waited for, what each copy has, and the way out.
+/// Formats the state without a primary: the missing nodes, the position of each replica, and how to recover.
 fn waits(waits: &Value) -> String {
     let since =
         waits["since"].as_i64().filter(|at| *at > 0).map(|at| format!(" (since {})", time::show_ms(at)));
     let mut text = format!("NO PRIMARY{}: {}\n", since.unwrap_or_default(), cell(waits, "text"));
     text.push_str(&positions(&waits["positions"]));
     match waits["command"].as_str().filter(|command| !command.is_empty()) {
-        Some(command) => text.push_str(&format!("  if they are lost for good: {}\n", safe(command))),
-        None => text.push_str("  start them; a way without them is shown after 2 minutes\n"),
+        Some(command) => text.push_str(&format!("  if the missing nodes are permanently lost, run: {}\n", safe(command))),
+        None => text.push_str("  start the missing nodes; a command to recover without them appears after 2 minutes\n"),
     }
     text
 }
 
-/// Where the copies stood.
+/// Formats the last known replication position of each node.
 pub(super) fn positions(positions: &Value) -> String {
     let mut text = String::new();
     for line in positions.as_array().into_iter().flatten() {
-        let lives = if line["lives"] == true { "lives" } else { "away" };
+        let lives = if line["lives"] == true { "lives" } else { "unreachable" };
         let heard = line["heard"].as_i64().unwrap_or(0);
         let position = match line["position"].as_u64() {
-            Some(position) => format!("position {position}, heard {}", time::show_ms(heard)),
-            None => "position not known".to_owned(),
+            Some(position) => format!("position {position} as of {}", time::show_ms(heard)),
+            None => "position unknown".to_owned(),
         };
         text.push_str(&format!("  {} ({lives}): {position}\n", cell(line, "node")));
     }
@@ -243,7 +246,7 @@ fn moved(moved: &Value) -> String {
         ]
     };
     let rows: Vec<Vec<String>> = all.iter().take(NEWEST).map(row).collect();
-    let head = ["primary before", "after", "at", "epoch", "agreed ms", "open ms", "why"];
+    let head = ["old primary", "new primary", "at", "epoch", "promoted ms", "available ms", "reason"];
     format!("\n{}", output::table(&head, &rows, ""))
 }
 
@@ -256,7 +259,7 @@ fn nodes(seen: &Value) -> String {
         "voter",
         "session",
         "shards",
-        "checks of",
+        "check shards",
         "lease",
         "address",
         "database",
@@ -266,16 +269,17 @@ fn nodes(seen: &Value) -> String {
     output::table(&head, &rows, "no nodes") + &lacks(seen)
 }
 
-/// What nodes do without, and what they cannot do: a line each.
+/// Formats one line for each node's disabled roles, and one for each reason why it cannot own shards or run
+/// checks.
 fn lacks(seen: &Value) -> String {
     let mut text = String::new();
     for node in seen["nodes"].as_array().into_iter().flatten() {
         let name = cell(node, "name");
         let off = names(&node["roles_off"]);
         if !off.is_empty() {
-            text.push_str(&format!("{name}: switched off: {off}\n"));
+            text.push_str(&format!("{name}: disabled roles: {off}\n"));
         }
-        for (field, what) in [("unfit", "cannot own shards"), ("cannot_probe", "runs no checks")] {
+        for (field, what) in [("unfit", "cannot own shards"), ("cannot_probe", "cannot run checks")] {
             let by_order = field == "cannot_probe" && off.contains("network-server");
             if let Some(why) = node[field].as_str().filter(|why| !why.is_empty() && !by_order) {
                 text.push_str(&format!("{name}: {what}: {}\n", safe(why)));
@@ -289,7 +293,7 @@ fn names(list: &Value) -> String {
     list.as_array().into_iter().flatten().filter_map(Value::as_str).map(safe).collect::<Vec<_>>().join(", ")
 }
 
-/// `elpis cluster roles`: what each node does.
+/// Formats the output of `elpis cluster roles`: the roles of each node.
 pub(super) fn roles(seen: &Value) -> String {
     if !seen["nodes"].is_array() {
         return text(seen);
@@ -300,10 +304,10 @@ pub(super) fn roles(seen: &Value) -> String {
         vec![cell(node, "name"), names(&node["roles"]), off, cell(node, "shards"), cell(node, "probes")]
     };
     let rows: Vec<Vec<String>> = seen["nodes"].as_array().into_iter().flatten().map(row).collect();
-    output::table(&["name", "roles", "switched off", "shards", "checks of"], &rows, "no nodes") + &lacks(seen)
+    output::table(&["name", "roles", "disabled", "shards", "check shards"], &rows, "no nodes") + &lacks(seen)
 }
 
-/// The same for programs.
+/// Returns the roles of each node as JSON.
 pub(super) fn roles_json(seen: &Value) -> Value {
     let fields = ["name", "roles", "roles_off", "shards", "probes", "unfit", "cannot_probe"];
     let node =
@@ -343,7 +347,7 @@ fn node(node: &Value) -> Vec<String> {
     ]
 }
 
-/// The disk of a node's copy; loud where it is short.
+/// Formats the free space on a node's database disk, with an upper-case warning if it is low.
 fn disk(disk: &Value) -> String {
     let Some(free) = disk["free_bytes"].as_u64() else { return "-".to_owned() };
     let free = match free {
@@ -356,18 +360,18 @@ fn disk(disk: &Value) -> String {
     }
 }
 
-/// A node's copy of the database.
+/// Formats the state of a node's database server.
 fn copy(copy: &Value) -> String {
     let Some(main) = copy["main"].as_str() else { return "-".to_owned() };
     let works = copy["works"] == true;
     let lag = copy["lag_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| format!(", {} s behind", ms / 1000));
     match main {
         "primary" if works => "primary".to_owned(),
-        "primary" => "primary, closed".to_owned(),
+        "primary" => "primary, unavailable".to_owned(),
         "replica" if copy["in_s"] == true && works => {
-            format!("replica, acknowledges{}", lag.unwrap_or_default())
+            format!("replica, semi-sync{}", lag.unwrap_or_default())
         }
-        "replica" if copy["in_s"] == true => "replica, does not acknowledge".to_owned(),
+        "replica" if copy["in_s"] == true => "replica, not acknowledging".to_owned(),
         other => format!("{}{}", safe(other), lag.unwrap_or_default()),
     }
 }
@@ -381,7 +385,7 @@ fn failovers(seen: &Value) -> String {
     newest.sort_by_key(|f| std::cmp::Reverse(when(f)));
     let rows: Vec<Vec<String>> = newest.into_iter().take(NEWEST).map(failover).collect();
     let head = [
-        "node lost",
+        "failed node",
         "at",
         "detected ms",
         "reassigned ms",
@@ -393,7 +397,7 @@ fn failovers(seen: &Value) -> String {
     format!("\n{}", output::table(&head, &rows, ""))
 }
 
-/// `at` in Unix milliseconds, whether given in seconds or milliseconds.
+/// Returns the `at` field in Unix milliseconds, whether it is given in seconds or in milliseconds.
 pub(crate) fn when(failover: &Value) -> i64 {
     let at = failover["at"].as_i64().or_else(|| failover["at_ms"].as_i64()).unwrap_or(0);
     if at < 100_000_000_000 { at.saturating_mul(1_000) } else { at }
@@ -433,12 +437,12 @@ mod tests {
         let text = text(&seen);
         assert!(text.contains("cluster dev  master n1  term 3"), "{text}");
         assert!(text.contains("data-server hung"), "{text}");
-        assert!(text.contains("6 of 9 database accounts made"), "{text}");
-        assert!(text.contains("wren at 10.0.0.7:7946 waits") && text.contains("install it first"), "{text}");
-        assert!(text.contains("n2         2025-11-25 10:00:00 UTC  900"), "{text}");
+        assert!(text.contains("6 of 9 database accounts created"), "{text}");
+        assert!(text.contains("wren at 10.0.0.7:7946 is waiting") && text.contains("install it first"), "{text}");
+        assert!(text.contains("n2           2025-11-25 10:00:00 UTC  900"), "{text}");
         assert!(!text.contains('\u{1b}'));
         assert!(text.contains("4096    1024 "), "{text}");
-        let lines = "n1: switched off: console\nn1: runs no checks: network-server is down\n";
+        let lines = "n1: disabled roles: console\nn1: cannot run checks: network-server is down\n";
         assert!(text.contains(lines) && roles(&seen).ends_with(lines), "{text}");
         assert!(roles(&seen).contains("data-server, network-server  console "), "{}", roles(&seen));
         assert_eq!(roles_json(&seen)[0]["roles_off"], json!(["console"]));
@@ -456,7 +460,7 @@ mod tests {
         seen["majority"]["command"] = "elpis cluster recover --survivors n2".into();
         seen["majority"]["on"] = "n2".into();
         let late = text(&seen);
-        assert!(late.contains("lost for good, on n2: elpis cluster recover --survivors n2"), "{late}");
+        assert!(late.contains("permanently lost, run on n2: elpis cluster recover --survivors n2"), "{late}");
         let out = text(&json!({ "state": "given-up", "reason": "the cluster went on without this node" }));
         assert_eq!(out, "the cluster went on without this node\n");
     }

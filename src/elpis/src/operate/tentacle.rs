@@ -1,4 +1,4 @@
-//! `elpis tentacle-client`: send and fetch files.
+//! `elpis tentacle-client`: sends and fetches files.
 
 use super::secret;
 use crate::cli::{Scope, TentacleClient, TentacleTarget};
@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use elpis_tentacle::client::{self, ClientConfig, Tls};
 use std::time::Duration;
 
-/// Largest file fetched.
+/// Maximum size of a fetched file in bytes.
 const LARGEST: u64 = 64 << 20;
 
 pub(super) async fn run(scope: &Scope, order: TentacleClient) -> Result<()> {
@@ -40,12 +40,12 @@ fn config(scope: &Scope, target: TentacleTarget) -> Result<ClientConfig> {
     Ok(ClientConfig { address, tls, password, idle, size: LARGEST })
 }
 
-/// The server of a development cluster's first node, or of the one that was chosen.
+/// Returns the Tentacle address of the development cluster's selected node, or of its first node.
 fn dev_server(scope: &Scope) -> Result<String> {
-    let cluster = Cluster::find(scope).context("--server is needed")?;
-    let layout = cluster.layout().context("--server is needed: HOST:PORT")?;
+    let cluster = Cluster::find(scope).context("--server is required")?;
+    let layout = cluster.layout().context("--server HOST:PORT is required")?;
     let nodes = layout.ports()?.nodes;
     let node = nodes.iter().find(|node| scope.on.as_ref().is_none_or(|on| node.name == *on));
-    let node = node.context("the development cluster has no node")?;
+    let node = node.context("the development cluster has no nodes")?;
     Ok(format!("127.0.0.1:{}", node.tentacle))
 }

@@ -1,4 +1,4 @@
-//! Text files as editors and shells save them: UTF-8, UTF-16, UTF-32 or Windows-1252.
+//! Reads text files in the encodings that editors and shells produce: UTF-8, UTF-16, UTF-32 or Windows-1252.
 
 use anyhow::{Context, Result, bail, ensure};
 use std::io::Read;
@@ -17,7 +17,7 @@ pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String> {
         false => std::fs::File::open(file).and_then(|open| open.take(max_bytes + 1).read_to_end(&mut bytes)),
     };
     read.with_context(|| format!("cannot read {name}"))?;
-    ensure!(bytes.len() as u64 <= max_bytes, "{name} has more than {max_bytes} bytes; split it");
+    ensure!(bytes.len() as u64 <= max_bytes, "{name} is larger than {max_bytes} bytes; split it");
     let (text, is_guess) = decode(&bytes).with_context(|| format!("cannot read {name}"))?;
     if is_guess {
         eprintln!(
@@ -29,7 +29,7 @@ pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String> {
 
 /// Returns the text, and whether its encoding had to be guessed.
 fn decode(bytes: &[u8]) -> Result<(String, bool)> {
-    // Without a byte order mark, the zeros of the first ASCII character give the encoding away, as in YAML.
+    // Without a byte order mark, the zero bytes of the first ASCII character reveal the encoding, as in YAML.
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
         [0, 0, ..] => utf32(bytes, u32::from_be_bytes),
@@ -40,7 +40,7 @@ fn decode(bytes: &[u8]) -> Result<(String, bool)> {
             Err(error) => return Ok((windows_1252(bytes, error.valid_up_to())?, true)),
         },
     };
-    let text = text.context("it is damaged UTF-16 or UTF-32, or not text at all; save it as UTF-8")?;
+    let text = text.context("the file is damaged UTF-16 or UTF-32, or is not text; save it as UTF-8")?;
     Ok((text.trim_start_matches('\u{feff}').trim_end_matches('\u{1a}').to_owned(), false))
 }
 
@@ -54,8 +54,9 @@ fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Option<String> {
     units.iter().copied().map(unit).map(char::from_u32).collect()
 }
 
-/// Western text has few accented letters in a row. Longer runs are another script, and a file that is partly UTF-8 has been
-/// edited in two encodings: guessing would garble names, so both are refused.
+/// Decodes Windows-1252 if that is a safe guess. Western text has few consecutive accented letters, so longer
+/// runs indicate another script. A file that is partly UTF-8 was edited in two encodings. Both are rejected,
+/// because guessing would garble names.
 fn windows_1252(bytes: &[u8], first_invalid: usize) -> Result<String> {
     let has_long_run = bytes.windows(4).any(|run| run.iter().all(|byte| !byte.is_ascii()));
     if has_long_run || bytes.utf8_chunks().any(|chunk| !chunk.valid().is_ascii()) {

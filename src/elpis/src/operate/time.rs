@@ -10,7 +10,7 @@ use elpis_node_api::Method;
 use jiff::Timestamp;
 use std::ops::RangeInclusive;
 
-/// An option parser for a duration that is stored as a whole number of `unit`.
+/// Returns an option parser for a duration that is stored as a whole number of `unit`.
 pub(crate) fn duration_in(
     unit: Unit,
     range: RangeInclusive<u32>,
@@ -18,13 +18,14 @@ pub(crate) fn duration_in(
     move |text| parse_duration_in(text, unit, range.clone())
 }
 
-/// An option parser for a duration in seconds.
+/// Returns an option parser for a duration in seconds.
 pub(crate) fn seconds_in(range: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32, String> + Clone {
     duration_in(Unit::Seconds, range)
 }
 
-/// Has the cluster resolve `--from` and `--to` into Unix seconds, because its clock and zone apply rather than the user's.
-/// The result is stated on standard error, which leaves the table on standard output as scripts know it.
+/// Resolves `--from` and `--to` into Unix seconds on the cluster, because its clock and time zone apply
+/// rather than the user's. The result is printed to standard error, so scripts that parse the table on
+/// standard output are unaffected.
 pub(super) async fn resolve_range(
     cluster: &Cluster,
     scope: &Scope,
@@ -42,7 +43,8 @@ pub(super) async fn resolve_range(
     Ok((range["from"].as_i64(), range["to"].as_i64()))
 }
 
-/// Unix seconds in UTC, with the zone, so that the text means the same when it is pasted into an option; 0 and less: "never".
+/// Formats Unix seconds in UTC, or as "never" if they are not positive. The text includes the zone, so it
+/// keeps its meaning when pasted into an option.
 pub(crate) fn show(seconds: i64) -> String {
     match Timestamp::from_second(seconds) {
         Ok(time) if seconds > 0 => time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string(),
@@ -50,7 +52,7 @@ pub(crate) fn show(seconds: i64) -> String {
     }
 }
 
-/// Unix milliseconds as UTC.
+/// Formats Unix milliseconds in UTC.
 pub(crate) fn show_ms(ms: i64) -> String {
     show(ms.div_euclid(1_000))
 }

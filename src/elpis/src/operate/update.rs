@@ -1,4 +1,4 @@
-//! `elpis update …`: a newer version for all nodes, through node.sock.
+//! `elpis update …`: rolling updates of all nodes, through `node.sock`.
 
 use super::cluster::said;
 use crate::cli::{Scope, Update};
@@ -10,11 +10,11 @@ use elpis_tls::outbound::OutboundSettings;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// For all of an image.
+/// Timeout for transferring a whole image.
 const UPLOAD: Duration = Duration::from_secs(3600);
 
 const NO_PLACE: &str =
-    "name an image's file or an address; this machine was told none (elpis.updates=https://HOST/elpis.iso)";
+    "specify an image file or URL; this machine has no default (elpis.updates=https://HOST/elpis.iso)";
 
 pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Update>) -> Result<()> {
     match order {
@@ -32,7 +32,7 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Update
         Some(Update::Start { with_pause, watch }) => {
             let body = json!({ "with_pause": with_pause, "watch_s": watch });
             let plan = cluster.node(Method::POST, "/v1/update/start", Some(&body)).await?;
-            said(scope, &plan, &format!("{}\nbegun; `elpis update` says how far it is", plan_text(&plan)));
+            said(scope, &plan, &format!("{}\nupdate started; `elpis update` shows the progress", plan_text(&plan)));
             Ok(())
         }
         Some(Update::Stop) => {
@@ -40,8 +40,8 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Update
             said(
                 scope,
                 &done,
-                "stopped: nodes that are done keep the new version, the others the old one; one that had written the new \
-                 version already starts it with its next restart, on trial",
+                "update stopped: updated nodes keep the new version, and the others keep the old one; \
+                 a node that has already installed the new version will try it at its next restart",
             );
             Ok(())
         }
@@ -62,18 +62,18 @@ async fn status(cluster: &Cluster, scope: &Scope) -> Result<()> {
     Ok(())
 }
 
-/// PURE: how far it is, for people.
+/// Formats each node's version and the progress of the update.
 fn text(seen: &Value) -> String {
     let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut text = String::new();
     for node in seen["nodes"].as_array().into_iter().flatten() {
         let image = word(&node["image"]);
-        let image = if image.is_empty() { image } else { format!(", has the image of {image}") };
+        let image = if image.is_empty() { image } else { format!(", image {image} uploaded") };
         text.push_str(&format!("{:<16} {}{image}\n", word(&node["name"]), word(&node["program"])));
     }
     let update = &seen["update"];
     if update.is_null() {
-        return text + "there was no update yet\n";
+        return text + "no update has been run yet\n";
     }
     text.push_str(&format!("update to {}: {}\n", word(&update["version"]), word(&update["state"])));
     if let Some(why) = update["why"].as_str() {
@@ -86,7 +86,7 @@ fn text(seen: &Value) -> String {
     text
 }
 
-/// PURE: what would be done.
+/// Formats an update plan, with any reasons why it cannot start.
 fn plan_text(plan: &Value) -> String {
     let list = |name: &str| -> Vec<String> {
         let all = plan[name].as_array().into_iter().flatten();
@@ -96,12 +96,13 @@ fn plan_text(plan: &Value) -> String {
         (plan["version"].as_str().unwrap_or("?"), plan["seconds"].as_u64().unwrap_or(0) / 60);
     let mut text = format!("version {version}: {}, about {minutes} minutes", list("nodes").join(", "));
     for reason in list("against") {
-        text.push_str(&format!("\nnot now: {reason}"));
+        text.push_str(&format!("\ncannot start: {reason}"));
     }
     text
 }
 
-/// Whether a proxy or a private CA is configured. An update must also work without the console and the database.
+/// Returns whether a proxy or a private CA is configured. Errors count as no, because an update must also
+/// work without the console and the database.
 async fn has_outbound_settings(cluster: &Cluster) -> bool {
     let delivery = cluster.api(Method::GET, "/api/v1/alerts/delivery", None).await;
     delivery.is_ok_and(|delivery| {
@@ -143,10 +144,10 @@ async fn take(cluster: &Cluster, scope: &Scope, image: &str) -> Result<()> {
         match done {
             Ok(taken) => {
                 let version = taken["version"].as_str().unwrap_or("?");
-                said(scope, &taken, &format!("version {version} is on this node; next: elpis update start"));
+                said(scope, &taken, &format!("version {version} uploaded to this node; next: elpis update start"));
                 return Ok(());
             }
-            // The next node may be there.
+            // The next node may be reachable.
             Err(error @ elpis_node_api::LinkError::Connect { .. }) => why = Some(error),
             Err(error) => return Err(error.into()),
         }
@@ -170,15 +171,15 @@ mod tests {
         });
         let shown = text(&seen);
         for part in [
-            "n1               1, has the image of 2\n",
+            "n1               1, image 2 uploaded\n",
             "n2               2\n",
             "update to 2: stopped\n  no space\n",
         ] {
             assert!(shown.contains(part), "{shown}");
         }
-        assert!(text(&json!({})).contains("no update yet"));
+        assert!(text(&json!({})).contains("no update has been run yet"));
         let plan =
             json!({ "version": "2", "nodes": ["n2", "n1"], "seconds": 360, "against": ["n2 is down"] });
-        assert_eq!(plan_text(&plan), "version 2: n2, n1, about 6 minutes\nnot now: n2 is down");
+        assert_eq!(plan_text(&plan), "version 2: n2, n1, about 6 minutes\ncannot start: n2 is down");
     }
 }

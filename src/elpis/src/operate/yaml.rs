@@ -1,5 +1,5 @@
-//! A set-up as YAML. Every value is read as the text that stands there: the agent `0042` keeps its name. Names are written
-//! first, lists last.
+//! Reads and writes configuration files in YAML. Every value is read as a literal string, so the agent `0042`
+//! keeps its name. Names are written first and lists last.
 
 use anyhow::{Context, Result, bail};
 use elpis_monitor::setting::flag;
@@ -10,32 +10,32 @@ use serde_saphyr::granit_parser::Parser;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// As it begins in each object.
+/// Keys that are written first in each object, in this order.
 const FIRST: [&str; 5] = ["version", "name", "type", "check", "group"];
 
-/// Nodes and parser events of a file; the largest export has about half a million.
+/// Maximum number of YAML nodes and parser events in a file. The largest export has about half a million.
 const MAX_NODES: usize = 4_000_000;
 
 type Group = BTreeMap<String, Option<String>>;
 
-/// A key without a value is `None` throughout, and means an empty text or list.
+/// A configuration file. At every level, a key without a value is `None` and means an empty string or list.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
     version: Option<String>,
     groups: Option<Vec<Option<Group>>>,
     agents: Option<Vec<Option<Agent>>>,
-    /// What an export has left out.
+    /// Values that an export omitted. Ignored when reading.
     #[serde(rename = "omitted")]
     _omitted: Option<de::IgnoredAny>,
 }
 
-/// The items of a list, without those that are only a dash.
+/// Returns the items of a list, skipping empty ones (a bare dash).
 fn items<T>(list: Option<Vec<Option<T>>>) -> impl Iterator<Item = T> {
     list.into_iter().flatten().flatten()
 }
 
-/// Settings, and two lists.
+/// An agent's settings, with its lists of checks and modules.
 struct Agent(Map<String, Value>);
 
 impl<'de> Deserialize<'de> for Agent {
@@ -58,7 +58,7 @@ impl<'de> Deserialize<'de> for Agent {
                         _ => Value::from(map.next_value::<Option<String>>()?.unwrap_or_default()),
                     };
                     if agent.insert(name.clone(), value).is_some() {
-                        return Err(de::Error::custom(format!("{name} stands twice")));
+                        return Err(de::Error::custom(format!("duplicate key {name}")));
                     }
                 }
                 Ok(Agent(agent))
@@ -68,7 +68,7 @@ impl<'de> Deserialize<'de> for Agent {
     }
 }
 
-/// A check as a text, or a module or check with settings.
+/// A check given as a string, or a module or check given as a map of settings.
 struct Module(Value);
 
 impl<'de> Deserialize<'de> for Module {
@@ -89,11 +89,12 @@ impl<'de> Deserialize<'de> for Module {
                 let mut module = Map::new();
                 while let Some((name, text)) = map.next_entry::<String, Option<String>>()? {
                     let text = text.unwrap_or_default();
-                    // Whether it is a check, where its settings say the rest.
+                    // `check` may be a boolean that marks the module as a check, which its other settings
+                    // then define.
                     let is_check = flag(&text).ok().filter(|_| name == "check" && !text.is_empty());
                     let value = is_check.map_or_else(|| Value::from(text), Value::from);
                     if module.insert(name.clone(), value).is_some() {
-                        return Err(de::Error::custom(format!("{name} stands twice")));
+                        return Err(de::Error::custom(format!("duplicate key {name}")));
                     }
                 }
                 Ok(Module(module.into()))
@@ -103,13 +104,13 @@ impl<'de> Deserialize<'de> for Module {
     }
 }
 
-/// The set-up as the API takes it.
+/// Parses a configuration file into the JSON that the API accepts.
 pub(super) fn read(text: &str) -> Result<Value> {
     refuse_tags(text)?;
     let options = serde_saphyr::options! { budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: MAX_NODES } };
     let document: Document =
-        serde_saphyr::from_str_with_options(text, options).context("it is not a valid configuration")?;
-    let version = document.version.context("it must contain `version: 1`")?;
+        serde_saphyr::from_str_with_options(text, options).context("invalid configuration")?;
+    let version = document.version.context("the file must contain `version: 1`")?;
     let version = version.parse::<u64>().map_or_else(|_| Value::from(version), Value::from);
     let group =
         |group: Group| group.into_iter().map(|(name, text)| (name, text.unwrap_or_default())).collect();
@@ -118,20 +119,22 @@ pub(super) fn read(text: &str) -> Result<Value> {
     Ok(json!({ "version": version, "groups": groups, "agents": agents }))
 }
 
-/// YAML reads an unquoted `!10..20` as a tag without a value, which would silently clear a threshold.
+/// Rejects custom tags. YAML reads an unquoted `!10..20` as a tag without a value, which would silently clear
+/// a threshold.
 fn refuse_tags(text: &str) -> Result<()> {
     // Syntax errors are reported, with their context, when the text is deserialized.
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         if event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()) {
             let number = span.tag_start().unwrap_or(span.start).line();
             let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default().trim();
-            bail!("line {number}: `{line}`: YAML drops what begins with !, so put it in quotes: '!10..20'");
+            bail!("line {number}: `{line}`: YAML treats a value that starts with ! as a tag, so put it in \
+             quotes: '!10..20'");
         }
     }
     Ok(())
 }
 
-/// Writes names first, and lists last.
+/// Wrapper that serializes names first and lists last.
 struct Ordered<'a>(&'a Value);
 
 impl Serialize for Ordered<'_> {
@@ -151,7 +154,8 @@ impl Serialize for Ordered<'_> {
                 }
                 map.end()
             }
-            // Output is escaped, and only double-quoted text reads back the same.
+            // Control characters are escaped on output, and only a double-quoted string restores them when it
+            // is read.
             Value::String(text) if text.contains(|c| c != '\n' && crate::escape::is_unsafe(c)) => {
                 serde_saphyr::DoubleQuoted(text).serialize(to)
             }
@@ -160,13 +164,13 @@ impl Serialize for Ordered<'_> {
     }
 }
 
-/// The set-up that the API sent.
+/// Formats the configuration returned by the API as YAML.
 pub(super) fn write(document: &Value) -> Result<String> {
     let mut document = document.clone();
     let omitted =
         document.as_object_mut().and_then(|document| document.remove("omitted")).unwrap_or_default();
     let mut text =
-        serde_saphyr::to_string(&Ordered(&document)).context("the answer cannot be written as YAML")?;
+        serde_saphyr::to_string(&Ordered(&document)).context("cannot format the response as YAML")?;
     for line in omitted.as_array().into_iter().flatten().filter_map(Value::as_str) {
         text.push_str(&format!("# not exported: {}\n", crate::output::safe(line)));
     }

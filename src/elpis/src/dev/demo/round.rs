@@ -1,4 +1,4 @@
-//! One round of the demo: kill a node, watch its shards get owners, bring it back.
+//! One round of the demo: kills a node, waits for its shards to be reassigned, and restarts it.
 
 use super::super::layout::Layout;
 use super::super::{control, process};
@@ -12,44 +12,44 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How often a living node is asked.
+/// Interval at which a surviving node's status is polled.
 const LOOK: Duration = Duration::from_millis(50);
-/// A takeover that takes longer is given up.
+/// The round fails if the failover takes longer than this.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Time for the first result by the new owners, and for a node to be back.
+/// Timeout for the first result from the new owners, and for the restarted node to recover.
 const AFTER: Duration = Duration::from_secs(30);
 
-/// What a node is beside a worker.
+/// Special roles that a node had when it was killed.
 #[derive(Clone, Copy, Debug)]
 struct Part {
     master: bool,
-    /// Its copy of the database led.
+    /// Whether the node ran the primary database.
     primary: bool,
 }
 
-/// What was seen.
+/// Measurements of one round.
 #[derive(Debug)]
 pub(super) struct Round {
     pub(super) number: u32,
     /// Name of the killed node.
     pub(super) node: String,
-    /// What it was.
+    /// Roles of the killed node.
     part: Part,
-    /// From the kill until a living node said that it is down.
+    /// Time from the kill until a surviving node reported the node as down.
     pub(super) detected: Duration,
-    /// From the kill until every shard had an owner with a live lease again.
+    /// Time from the kill until every shard again had an owner with a valid lease.
     pub(super) reassigned: Duration,
-    /// The cluster's own record of it.
+    /// The cluster's own record of the failover.
     own: Value,
 }
 
-/// Names of the columns.
+/// Returns the header of the results table.
 pub(super) fn head() -> String {
     format!(
         "\n{:<19} {:>23}  {:>43}\n{:<6} {:<13} {:>11} {:>11}  {:>10} {:>11} {:>12} {:>7}",
         "",
-        "SEEN AFTER THE KILL",
-        "THE CLUSTER'S OWN RECORD",
+        "OBSERVED AFTER THE KILL",
+        "RECORDED BY THE CLUSTER",
         "ROUND",
         "KILLED",
         "DOWN",
@@ -62,7 +62,8 @@ pub(super) fn head() -> String {
 }
 
 impl Round {
-    /// Odd rounds kill the master, even ones the node of the database's primary, or another one.
+    /// Runs one round. Odd rounds kill the master. Even rounds kill the node with the primary database, or
+    /// the busiest other node if that is the master or there is none.
     pub(super) async fn run(layout: &Layout, cluster: &Cluster, number: u32) -> Result<Round> {
         let (node, part) = victim(cluster, number % 2 == 1).await?;
         let killed_ms = Timestamp::now().as_millisecond();
@@ -73,7 +74,7 @@ impl Round {
         let reassigned = loop {
             ensure!(
                 begin.elapsed() < LIMIT,
-                "the shards of {node} have no owner after {} s",
+                "the shards of {node} still have no owner after {} s",
                 LIMIT.as_secs()
             );
             if let Ok(status) = survivor.node(Method::GET, "/v1/status", None).await {
@@ -93,7 +94,7 @@ impl Round {
         Ok(Round { number, node, part, detected: detected.unwrap_or(reassigned), reassigned, own })
     }
 
-    /// A finished line of the table.
+    /// Formats this round as a row of the results table.
     pub(super) fn line(&self) -> String {
         let seconds = |d: Duration| format!("{:.2} s", d.as_secs_f32());
         let own = |field: &str| match self.own[field].as_f64() {
@@ -130,7 +131,7 @@ impl Round {
         })
     }
 
-    /// Starts the node again and waits until it holds a lease. Shards drift back later.
+    /// Restarts the killed node and waits until it holds a lease. Shards are rebalanced to it later.
     pub(super) async fn bring_back(&self, layout: &Layout, cluster: &Cluster) -> Result<()> {
         control::start_now(layout, &self.node)?;
         let begin = Instant::now();
@@ -144,7 +145,7 @@ impl Round {
             }
             if begin.elapsed() > AFTER {
                 bail!(
-                    "{} holds no lease, or the database is not well, {} s after its start",
+                    "{} has no lease or the database is still degraded {} s after the restart",
                     self.node,
                     AFTER.as_secs()
                 );
@@ -158,7 +159,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The next node may be lost, where the nodes run the database.
+/// Returns whether the database can tolerate the next node failure. An external database always can.
 fn database_is_well(status: &Value) -> bool {
     status["database"]["primary"].is_null() || status["can_lose"] != 0
 }
@@ -177,19 +178,19 @@ async fn victim(cluster: &Cluster, master: bool) -> Result<(String, Part)> {
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
     let others = nodes.iter().filter(|n| n["name"] != now.as_str() && n["state"] == "up");
     let busiest = others.max_by_key(|n| n["shards"].as_u64());
-    let other = busiest.context("there is no other node to kill: the demo needs two at least")?;
+    let other = busiest.context("there is no other node to kill; the demo needs at least two nodes")?;
     let other = other["name"].as_str().unwrap_or_default();
     Ok((other.to_owned(), part(other)))
 }
 
-/// A node whose agent runs.
+/// Returns a client for a node, other than `dead`, whose node daemon is running.
 fn survivor(layout: &Layout, dead: &str) -> Result<Cluster> {
     let nodes = layout.ports()?.nodes;
     let alive = nodes
         .into_iter()
         .filter(|node| node.name != dead)
         .find(|node| process::find(&layout.pid_file(&node.name, "node"), &layout.node(&node.name)).is_some());
-    Ok(Cluster::of(layout.clone(), Some(alive.context("no other node runs")?.name)))
+    Ok(Cluster::of(layout.clone(), Some(alive.context("no other node is running")?.name)))
 }
 
 fn line<'a>(status: &'a Value, node: &str) -> Option<&'a Value> {
@@ -201,7 +202,7 @@ fn all_owned(status: &Value) -> bool {
     !status["master"].is_null() && shards["total"].as_u64().is_some() && shards["owned"] == shards["total"]
 }
 
-/// One line that is written over while the round goes on.
+/// Overwrites the current terminal line with the progress of the round.
 fn live(number: u32, node: &str, since: Duration, status: &Value) {
     if output::is_terminal() {
         let master = status["master"].as_str().unwrap_or("none");
@@ -216,7 +217,7 @@ fn live(number: u32, node: &str, since: Duration, status: &Value) {
     }
 }
 
-/// What the cluster wrote down about this failover, once the first result is in it.
+/// Returns the cluster's record of this failover, waiting until it includes the first result.
 async fn own_record(survivor: &Cluster, node: &str, killed_ms: i64) -> Value {
     let begin = Instant::now();
     let mut seen = Value::Null;

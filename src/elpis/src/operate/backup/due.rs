@@ -1,4 +1,4 @@
-//! The cluster's own backups: what the job `backup` has a node agent do, in a process of its own.
+//! Scheduled backups, which the node daemon runs in a child process at the request of the `backup` job.
 
 use super::{Plain, back_up, mib, readers, secrets, shelf};
 use crate::cli;
@@ -13,14 +13,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-/// In a node's data folder: where it has made backups.
+/// File in a node's data directory that records the destination of the node's last backup.
 const KNOWN: &str = "backup-folder";
-/// So many seconds before its time a backup is made.
+/// Seconds by which a backup may start before it is due.
 const EARLY: i64 = 300;
-/// A backup that nothing could follow is replaced after so long: the next one may fare no better.
+/// Seconds after which a backup is replaced if no binary logs could be archived after it. The delay exists
+/// because the next backup may have the same problem.
 const AGAIN: i64 = 3600;
 
-/// Has the node agent make backups: each by a process of its own, which stands back behind the servers.
+/// Returns the callback with which the node daemon runs backups. Each runs in its own process, at a lower
+/// priority than the services.
 pub(crate) fn maker(data: PathBuf) -> Maker {
     let left = data.clone();
     std::thread::spawn(move || backup::clear(&left));
@@ -36,7 +38,7 @@ pub(crate) fn maker(data: PathBuf) -> Maker {
     })
 }
 
-/// A process that is told to end when nobody waits for it any more: it removes what it has begun.
+/// Sends SIGTERM to the child process on drop, so that a cancelled backup removes its partial output.
 struct Told(Option<u32>);
 
 impl Drop for Told {
@@ -60,21 +62,24 @@ async fn due_elsewhere(data: &Path, order: &BackupOrder) -> Result<BackupState> 
     told.0 = None;
     let done = done?;
     let said = String::from_utf8_lossy(&done.stderr);
-    let why = said.trim().lines().last().unwrap_or("it ended without a word");
+    let why = said.trim().lines().last().unwrap_or("the backup process exited without an error message");
     ensure!(done.status.success(), "{}", why.trim_start_matches("elpis: "));
     Ok(serde_json::from_slice(&done.stdout)?)
 }
 
-/// Backups that are continued, each up to the next one; by hand several can be made between two looks.
+/// Number of recent backups whose binary log archive is extended up to the next backup. Several manual
+/// backups can be created between two runs of the job.
 const CONTINUED: usize = 4;
 
-/// Whether something is still to be saved after a backup. `next`: where the next one begins; `None` = it is the newest.
+/// Returns whether binary logs remain to be archived for a backup. `next` is the position at which the next
+/// backup starts, or `None` if this is the newest.
 fn is_open(entry: &Entry, next: Option<Option<Gtid>>) -> bool {
     let (Some(end), false) = (entry.chain.end(), entry.lost) else { return false };
     next.is_none_or(|begin| begin.is_some_and(|begin| end.seq < begin.seq))
 }
 
-/// Saves what was written since the last look beside the newest backup; those before it are completed up to the next one.
+/// Archives the binary logs written since the last run next to the newest backup, and completes the archive
+/// of each older backup up to its successor.
 async fn keep_up(data: &Path, entries: &mut [Entry]) -> Result<()> {
     let verified = entries.iter_mut().filter(|entry| entry.verified.is_some());
     let mut verified: Vec<&mut Entry> = verified.take(CONTINUED).collect();
@@ -82,20 +87,20 @@ async fn keep_up(data: &Path, entries: &mut [Entry]) -> Result<()> {
         return Ok(());
     }
     let (readers, _) = readers(data).await?;
-    // The oldest first: its logs go first.
+    // Start with the oldest backup, because its binary logs are purged first.
     for at in (0..verified.len()).rev() {
         let next = at.checked_sub(1).map(|newer| verified[newer].begin());
         let entry = &mut *verified[at];
         if is_open(entry, next)
             && let Saved::Gap(why) = backup::save(data, entry, &readers, next.flatten()).await.plain()?
         {
-            tracing::warn!(backup = entry.id, why, "what was written after it is lost");
+            tracing::warn!(backup = entry.id, why, "changes made after this backup can no longer be archived");
         }
     }
     Ok(())
 }
 
-/// The last transaction up to which all is saved that still can be.
+/// Returns the sequence number of the last transaction up to which everything recoverable has been archived.
 fn saved(entries: &[Entry]) -> u64 {
     let (mut next, mut least) = (None, None);
     for entry in entries.iter().filter(|entry| entry.verified.is_some()).take(CONTINUED) {
@@ -108,13 +113,14 @@ fn saved(entries: &[Entry]) -> u64 {
     least.unwrap_or(0)
 }
 
-/// What the job `backup` wants: what was written is saved, there is a backup that is not too old, and no more of them than the
-/// rule keeps.
+/// Runs the `backup` job once: archives binary logs, creates a backup if the last one is too old, and deletes
+/// those that the retention policy no longer keeps. With `test_only`, it only tests the destination and lists
+/// its backups.
 pub(super) async fn due(data: &Path, to: &Path, every_s: i64, look: bool) -> Result<BackupState> {
-    let uuid = Identity::open(data)?.place.context("this node belongs to no cluster")?.cluster;
+    let uuid = Identity::open(data)?.place.context("this node is not in a cluster")?.cluster;
     let shelf = shelf(to, &cli::Opens::default(), Some(data)).await?;
     if look {
-        // First: a person waits, and this says soonest that a server does not answer.
+        // Test first: a user is waiting, and this is the fastest way to detect an unreachable server.
         backup::try_out(&shelf).await.plain()?;
     }
     let own = async || -> Result<Vec<Entry>> {
@@ -126,15 +132,15 @@ pub(super) async fn due(data: &Path, to: &Path, every_s: i64, look: bool) -> Res
         entries.iter().find(|entry| entry.verified.is_some()).map_or(0, |entry| entry.manifest.at)
     };
     let mut entries = own().await?;
-    // A drive that is not mounted leaves an empty folder, on the disk of the database itself.
+    // An unmounted drive leaves an empty directory, which is on the same disk as the database.
     let known = data.join(KNOWN);
     let may_be_unmounted = matches!(shelf, Shelf::Folder(_));
     ensure!(
         !may_be_unmounted
             || !entries.is_empty()
             || fs::read(&known).ok().as_deref() != Some(to.as_os_str().as_encoded_bytes()),
-        "{} is empty, and this node has made backups there: mount its drive. If they are gone for good, begin anew with: \
-         elpis backup now --to {}",
+        "{} is empty although this node has stored backups there; mount its drive. If the backups are \
+         permanently lost, start again with: elpis backup now --to {}",
         to.display(),
         to.display()
     );
@@ -143,14 +149,14 @@ pub(super) async fn due(data: &Path, to: &Path, every_s: i64, look: bool) -> Res
     if look {
         let count = entries.len();
         let backups = if count == 1 {
-            "1 backup of this cluster lies".to_owned()
+            "1 backup of this cluster".to_owned()
         } else {
-            format!("{count} backups of this cluster lie")
+            format!("{count} backups of this cluster")
         };
-        state.done = format!("{} can be used: {backups} there", shelf.shown());
+        state.done = format!("{} can be used: it contains {backups}", shelf.shown());
         return Ok(state);
     }
-    // First: a backup takes its time.
+    // Archive the binary logs first, because a backup takes a long time.
     let kept = keep_up(data, &mut entries).await;
     let follow = |state: &mut BackupState, entries: &[Entry]| {
         state.verified = Some(newest(entries));
@@ -158,7 +164,7 @@ pub(super) async fn due(data: &Path, to: &Path, every_s: i64, look: bool) -> Res
         state.saved = saved(entries);
     };
     follow(&mut state, &entries);
-    // The job looks every ten minutes: one a little early is better than one that is later each day.
+    // The job runs every ten minutes. Starting slightly early keeps the backup from drifting later each day.
     let gap = entries.iter().find(|entry| entry.verified.is_some()).filter(|entry| entry.lost);
     let due_s = match gap {
         None => every_s,
@@ -170,18 +176,19 @@ pub(super) async fn due(data: &Path, to: &Path, every_s: i64, look: bool) -> Res
         match kept {
             Ok(()) => {
                 state.done = format!(
-                    "the last backup is of {}, and what was written until {} is saved",
+                    "last backup at {}; changes archived up to {}",
                     time::show(last),
                     time::show(until)
                 );
             }
             Err(error) => {
-                state.failed = format!("what was written since the last backup is not saved: {error:#}");
+                state.failed = format!("cannot archive the changes since the last backup: {error:#}");
             }
         }
         return Ok(state);
     }
-    // One that this machine could not verify, for want of room perhaps, is tried again until the next one is due.
+    // If this machine could not verify the newest backup (for example, for lack of disk space), retry until
+    // the next backup is due.
     let waits = entries.into_iter().next().filter(|entry| entry.verified.is_none());
     let waits = waits.filter(|entry| now - entry.manifest.at < every_s - EARLY);
     let made = async {
@@ -198,7 +205,7 @@ pub(super) async fn due(data: &Path, to: &Path, every_s: i64, look: bool) -> Res
         write_whole(&known, to.as_os_str().as_encoded_bytes(), 0o600)?;
         let removed = backup::tidy(&shelf, &uuid, data).await.plain()?;
         Ok::<_, anyhow::Error>(format!(
-            "backup {}, {}, verified; {removed} old ones removed",
+            "backup {}, {}, verified; {removed} old backups deleted",
             entry.id,
             mib(entry.bytes)
         ))
@@ -213,7 +220,7 @@ pub(super) async fn due(data: &Path, to: &Path, every_s: i64, look: bool) -> Res
     if state.failed.is_empty()
         && let Err(error) = keep_up(data, &mut entries).await
     {
-        state.failed = format!("{}; what was written since is not saved: {error:#}", state.done);
+        state.failed = format!("{}; cannot archive the changes since then: {error:#}", state.done);
     }
     follow(&mut state, &entries);
     Ok(state)
