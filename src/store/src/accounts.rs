@@ -1,4 +1,4 @@
-//! People who sign in to the console, their sessions, and small questions that only the console asks.
+//! Console users and their sessions, plus small queries that only the console needs.
 
 use crate::batch::{Stop, fenced};
 use crate::pool::run;
@@ -23,62 +23,62 @@ statements! {
     FIRST_SCHEDULED = "SELECT MIN(utimestamp) FROM trun_schedule";
 }
 
-/// A person who may sign in.
+/// A user account with its password hash.
 #[derive(Clone, Debug)]
 pub struct User {
-    /// Name to sign in with.
+    /// The user name for signing in.
     pub name: String,
-    /// Name shown.
+    /// The display name.
     pub full_name: String,
-    /// argon2id in PHC form.
+    /// The password hash: argon2id in PHC format.
     pub password: Secret,
-    /// May change everything.
+    /// Whether the user is an administrator and may change everything.
     pub is_admin: bool,
 }
 
-/// A session of a person, as stored.
+/// A user session as stored in `tsession`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// SHA-256 of the token.
+    /// The SHA-256 hash of the session token.
     pub token: [u8; 32],
-    /// Whose.
+    /// The name of the user.
     pub user: String,
-    /// Unix seconds.
+    /// The creation time, in Unix seconds.
     pub created: i64,
-    /// Unix seconds.
+    /// The expiry time, in Unix seconds.
     pub expires: i64,
-    /// Where it was opened from.
+    /// The address of the client that opened the session.
     pub address: String,
 }
 
-/// A session that goes on.
+/// A session that has not expired.
 #[derive(Clone, Debug)]
 pub struct OpenSession {
-    /// Whose.
+    /// The name of the user.
     pub user: String,
-    /// Unix seconds.
+    /// The expiry time, in Unix seconds.
     pub expires: i64,
-    /// What stands for its user, argon2id in PHC form.
+    /// The user's current password hash: argon2id in PHC format.
     pub password: Secret,
-    /// Its user may change everything.
+    /// Whether the user is an administrator and may change everything.
     pub is_admin: bool,
 }
 
-/// A person who may sign in, as others see it.
+/// A user account as shown in lists, without its password hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserRow {
-    /// Name to sign in with.
+    /// The user name for signing in.
     pub name: String,
-    /// Name shown.
+    /// The display name.
     pub full_name: String,
-    /// May change everything.
+    /// Whether the user is an administrator and may change everything.
     pub is_admin: bool,
-    /// Last sign-in, Unix seconds; 0 = never.
+    /// The time of the last sign-in, in Unix seconds; 0 = never.
     pub last_connect: i64,
 }
 
 impl Store {
-    /// Enabled users by name.
+    /// Returns the enabled users, sorted by name.
     pub async fn users(&self) -> Result<Vec<UserRow>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, String, u8, i64)> =
@@ -92,7 +92,7 @@ impl Store {
         Ok(rows.into_iter().map(user).collect())
     }
 
-    /// An enabled user by name.
+    /// Returns the enabled user with this name.
     pub async fn user(&self, name: &str) -> Result<Option<User>, StoreError> {
         let mut conn = self.acquire().await?;
         let row: Option<(String, String, String, u8)> = run!(conn, "reading a user", |c| {
@@ -106,22 +106,23 @@ impl Store {
         }))
     }
 
-    /// Somebody can sign in and make others. Readers alone do not count: a command may make one before the console is there.
+    /// Returns whether an administrator exists who can sign in and create other users. Viewers do not count,
+    /// because the CLI can create one before the console is set up.
     pub async fn has_users(&self) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
-        let there: i64 = run!(conn, "looking for users", |c| Ok(sqlx::query_scalar(HAS_USERS)
+        let there: i64 = run!(conn, "checking for administrators", |c| Ok(sqlx::query_scalar(HAS_USERS)
             .fetch_one(&mut *c)
             .await?))?;
         Ok(there != 0)
     }
 
-    /// Makes the first user, an administrator; does nothing when there is an administrator already.
+    /// Creates the first user as an administrator. Does nothing if an administrator already exists.
     pub async fn create_first_user(&self, w: &Writer, user: &User, now: i64) -> Result<(), CommitError> {
-        Ok(fenced!(self, w, "making the first user", |c| first_user(c, user, now).await)?)
+        Ok(fenced!(self, w, "creating the first user", |c| first_user(c, user, now).await)?)
     }
 
-    /// Opens a session and removes some that are over. `checked`: the stored password that was right; when another one
-    /// stands by now there is no such user.
+    /// Opens a session and deletes some expired ones. `verified_hash` is the stored hash that the password
+    /// was verified against. If the hash has changed since, this fails with [`StoreError::NotFound`].
     pub async fn open_session(
         &self,
         w: &Writer,
@@ -131,12 +132,12 @@ impl Store {
         Ok(fenced!(self, w, "opening a session", |c| open_session(c, session, checked).await)?)
     }
 
-    /// Ends a session; one that is not there is ended already.
+    /// Closes a session. Succeeds if the session does not exist.
     pub async fn close_session(&self, w: &Writer, token: &[u8; 32]) -> Result<(), CommitError> {
-        Ok(fenced!(self, w, "ending a session", |c| close_session(c, token).await)?)
+        Ok(fenced!(self, w, "closing a session", |c| close_session(c, token).await)?)
     }
 
-    /// The session with this token, if it goes on at `now` and its user is enabled.
+    /// Returns the session with this token hash, if it is still valid at `now` and its user is enabled.
     pub async fn session(&self, token: &[u8; 32], now: i64) -> Result<Option<OpenSession>, StoreError> {
         let mut conn = self.acquire().await?;
         let row: Option<(String, i64, String, u8)> = run!(conn, "reading a session", |c| {
@@ -150,7 +151,8 @@ impl Store {
         }))
     }
 
-    /// When the first check was set up, Unix seconds; `None` = there never was one.
+    /// Returns when the first check was scheduled, in Unix seconds, or `None` if there has never been a
+    /// check.
     pub async fn first_scheduled(&self) -> Result<Option<i64>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the schedule", |c| Ok(sqlx::query_scalar(FIRST_SCHEDULED)
@@ -162,7 +164,7 @@ impl Store {
 async fn first_user(c: &mut MySqlConnection, user: &User, now: i64) -> Result<(), Stop> {
     let query = sqlx::query(FIRST_USER).bind(&user.name).bind(&user.full_name);
     match query.bind(user.password.expose()).bind(now).execute(&mut *c).await {
-        // Another node was first, with the same name.
+        // Another node has just created a user with the same name.
         Err(error) if crate::error::number(&error) == Some(crate::error::DUPLICATE) => Ok(()),
         other => Ok(other.map(|_| ())?),
     }

@@ -1,5 +1,5 @@
-//! Who changed what. The table came with schema 4: while a cluster is being updated, a new program may meet a database that
-//! does not have it yet, and writes the log alone.
+//! The audit log. Its table was added in schema 4. During a rolling update, a newer version may run against a
+//! database without the table; changes are then recorded only in the process log.
 
 use crate::bulk::cut;
 use crate::columns::Reader;
@@ -10,9 +10,9 @@ use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};
 use sqlx::mysql::MySqlConnection;
 
-/// Bytes of an order's detail; a longer one is left out.
+/// Maximum size of an entry's detail, in bytes. A larger detail is omitted.
 const DETAIL: usize = 4 << 20;
-/// Most rows of one answer.
+/// Maximum number of rows that one query returns.
 const MOST: u32 = 1_000;
 
 statements! {
@@ -24,66 +24,67 @@ statements! {
     IS_THERE = "SELECT 1 FROM taudit WHERE order_key=?";
 }
 
-/// Who gives an order, by what means and from where.
+/// The origin of a command: the user, the interface and the client address.
 #[derive(Clone, Debug)]
 pub struct By {
-    /// Name of the user.
+    /// The name of the user.
     pub user: String,
-    /// `page`, `api`, `command`.
+    /// The interface that was used: `page`, `api` or `command`.
     pub means: &'static str,
-    /// Where the request came from; empty = this machine.
+    /// The client address; empty = this machine.
     pub address: String,
-    /// Name of the operation, such as `module set`.
+    /// The name of the operation, such as `module set`.
     pub operation: String,
-    /// Random: the same order sent again has the same one.
+    /// A random idempotency key. A retry of the same command has the same key.
     pub key: [u8; 16],
 }
 
-/// A row of the audit.
+/// An audit log entry.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct AuditRow {
-    /// Id.
+    /// The entry's id.
     pub id: u64,
-    /// Unix seconds.
+    /// The time of the operation, in Unix seconds.
     pub timestamp: i64,
-    /// Who.
+    /// The name of the user.
     pub user: String,
-    /// By what means: `page`, `api`, `command`, `cluster`.
+    /// The interface that was used: `page`, `api`, `command` or `cluster`.
     pub means: String,
-    /// From where; empty = on the machine itself.
+    /// The client address; empty = the node itself.
     pub address: String,
-    /// Node whose console did it.
+    /// The node whose console handled the request.
     pub node: String,
-    /// What was ordered.
+    /// The name of the operation.
     pub operation: String,
-    /// It was not carried out.
+    /// Whether the operation was rejected.
     pub refused: bool,
-    /// How many objects it touched.
+    /// The number of affected objects.
     pub objects: u32,
-    /// What it came to, in words.
+    /// A human-readable summary of the result.
     pub summary: String,
 }
 
-/// Which rows.
+/// A filter for audit log entries.
 #[derive(Clone, Debug, Default)]
 pub struct AuditFilter {
-    /// Of this user; empty = of all.
+    /// Only entries of this user; empty = all users.
     pub user: String,
-    /// Of this operation; empty = all.
+    /// Only entries of this operation; empty = all operations.
     pub operation: String,
-    /// Older than this row.
+    /// Only entries older than the one with this id.
     pub before: Option<u64>,
-    /// At most so many.
+    /// The maximum number of entries.
     pub limit: u32,
 }
 
-/// `module disk / of web-1: critical "none" → "90.."`, or `24 modules: interval`.
+/// Summarizes the affected objects, for example `module disk / of web-1 changed: critical "none" → "90.."` or
+/// `24 modules changed: interval`.
 pub(crate) fn summary(touched: &[Touched]) -> String {
     let act = |touched: &Touched| match touched.act {
         Act::Added => "added",
         Act::Changed => "changed",
         Act::Deleted => "deleted",
-        Act::Run => "told to run",
+        Act::Run => "triggered",
     };
     match touched {
         [] => String::new(),
@@ -111,7 +112,8 @@ pub(crate) fn summary(touched: &[Touched]) -> String {
     }
 }
 
-/// Writes the row of an order that is being carried out; its id. `None` = there is no table yet.
+/// Inserts the entry for a command that is being executed and returns its id, or `None` if the table does not
+/// exist yet.
 pub(crate) async fn done(
     c: &mut MySqlConnection,
     w: &Writer,
@@ -123,7 +125,7 @@ pub(crate) async fn done(
     write(c, w, by, (touched.len(), &summary(touched), &detail.unwrap_or_default()), false, now).await
 }
 
-/// This very order stands already.
+/// Returns whether a command with this idempotency key is already committed.
 pub(crate) async fn is_there(c: &mut MySqlConnection, by: &By) -> Result<bool, sqlx::Error> {
     let found: Result<Option<i32>, _> =
         sqlx::query_scalar(IS_THERE).bind(by.key.as_slice()).fetch_optional(&mut *c).await;
@@ -152,26 +154,26 @@ async fn write(
 }
 
 impl Store {
-    /// Records an order that was not carried out.
+    /// Records a command that was rejected.
     pub async fn refuse(&self, w: &Writer, by: &By, why: &str, now: i64) -> Result<(), CommitError> {
-        Ok(crate::batch::fenced!(self, w, "recording a refusal", |c| {
+        Ok(crate::batch::fenced!(self, w, "recording a rejected operation", |c| {
             write(c, w, by, (0, why, ""), true, now).await?;
             Ok(())
         })?)
     }
 
-    /// Records something that was done elsewhere, such as an order to the cluster.
+    /// Records an operation that was executed outside the database, such as a cluster action.
     pub async fn note_order(&self, w: &Writer, by: &By, what: &str, now: i64) -> Result<(), CommitError> {
-        Ok(crate::batch::fenced!(self, w, "recording an order", |c| {
+        Ok(crate::batch::fenced!(self, w, "recording an operation", |c| {
             write(c, w, by, (1, what, ""), false, now).await?;
             Ok(())
         })?)
     }
 
-    /// Rows of the audit, newest first.
+    /// Returns audit log entries, newest first.
     pub async fn audit(&self, f: &AuditFilter) -> Result<Vec<AuditRow>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading the audit", |c| {
+        run!(conn, "reading the audit log", |c| {
             let query = sqlx::query(LIST).bind(f.before.unwrap_or(u64::MAX)).bind(&f.user).bind(&f.user);
             let query = query.bind(&f.operation).bind(&f.operation).bind(f.limit.clamp(1, MOST));
             let rows = match query.fetch_all(&mut *c).await {
@@ -197,16 +199,16 @@ impl Store {
         })
     }
 
-    /// What an order touched, object by object.
+    /// Returns the objects that the command of this entry affected, with their changes.
     pub async fn audit_detail(&self, id: u64) -> Result<Vec<Touched>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading the audit", |c| detail(c, id).await)
+        run!(conn, "reading the audit log", |c| detail(c, id).await)
     }
 }
 
 pub(crate) async fn detail(c: &mut MySqlConnection, id: u64) -> Result<Vec<Touched>, StoreError> {
     let detail: Option<String> = sqlx::query_scalar(DETAILS).bind(id).fetch_optional(&mut *c).await?;
-    let detail = detail.ok_or_else(|| StoreError::NotFound(format!("row {id} in the audit")))?;
+    let detail = detail.ok_or_else(|| StoreError::NotFound(format!("audit log entry {id}")))?;
     Ok(serde_json::from_str(&detail).unwrap_or_default())
 }
 

@@ -1,4 +1,4 @@
-//! One fenced transaction for many reports or many checks.
+//! Batches: the results of many reports or checks, written in one fenced transaction.
 
 use crate::error::{DEADLOCK, DUPLICATE, LOCK_WAIT, READ_ONLY, number};
 use crate::pool::{Conn, run};
@@ -11,52 +11,54 @@ use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) mod write;
 
-/// Times a transaction is repeated after the server broke a tie.
+/// Maximum number of retries of a transaction after a deadlock or lock wait timeout.
 pub(crate) const TIES: u32 = 3;
 
-/// Everything that follows from some reports, some checks or one look at the clock.
+/// All changes that result from a set of reports, a set of checks, or one timer tick.
 ///
-/// `reports` or `flush` make the batch count once: a batch with neither may hold only what is the same when written
-/// twice (no counts, no events). Unknown detection therefore gives a [`Flush`] without executions.
+/// `reports` or `flush` ensure that the batch is applied only once. A batch with neither may contain only
+/// idempotent writes (no counts, no events). Unknown detection therefore supplies a [`Flush`] without
+/// executions.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// Who writes.
+    /// The writer whose fence guards the transaction.
     pub writer: Writer,
-    /// Keys of the reports (SHA-256 of file name, 0, content).
+    /// The report keys (SHA-256 of the file name, a zero byte and the content).
     pub reports: Vec<[u8; 32]>,
-    /// Ledger row.
+    /// The run history row.
     pub flush: Option<Flush>,
-    /// Executions of the flush that servers of other nodes made, by the node's name: the ledger has a row for each.
+    /// The executions in this flush that servers on other nodes ran, by node name. Each node gets its own run
+    /// history row.
     pub runs_elsewhere: BTreeMap<Arc<str>, Vec<(ModuleId, i64)>>,
-    /// Times (Unix seconds) at which reports came that do not say when they were made. Their keys are made of name and
-    /// content alone: the same again after a while is a new one.
+    /// The keys and arrival times (Unix seconds) of reports without a timestamp. Such a key depends only on
+    /// the name and content, so an identical report that arrives some time later counts as a new one.
     pub repeats: Vec<([u8; 32], i64)>,
-    /// Samples; text goes to `tagent_data_string`, numbers to `tagent_data`.
+    /// The samples. Text goes to `tagent_data_string`, numbers to `tagent_data`.
     pub rows: Vec<Row>,
-    /// Samples that late ones made needless: module, time, ordinal.
+    /// The stored samples that late samples made redundant: module, time, ordinal.
     pub needless: Vec<(ModuleId, i64, u16)>,
-    /// States after these samples.
+    /// The module states after these samples.
     pub states: States,
-    /// Differences of the roll-up counters.
+    /// The deltas of the roll-up counters.
     pub counts: Vec<(AgentId, Counts)>,
-    /// What the agents' own rows learn.
+    /// The updates to agent rows.
     pub agents: Vec<AgentSeen>,
-    /// What the modules' own rows learn.
+    /// The updates to module rows.
     pub modules: Vec<ModuleSeen>,
-    /// What agents' files say, where it changed.
+    /// The reported agent information, for agents where it changed.
     pub infos: Vec<(AgentId, AgentInfo)>,
-    /// Events, in order.
+    /// The events, in order.
     pub events: Vec<Event>,
-    /// Modules whose forced run is recorded by this batch.
+    /// The modules whose forced run this batch records.
     pub clear_forced: Vec<ModuleId>,
-    /// Checks that safe mode paused or resumed: the module, since when, and its interval in seconds (0 = it does not run).
+    /// The checks that safe mode paused or resumed: module, start time, and interval in seconds (0 = paused).
     pub schedules: Vec<(ModuleId, i64, u32)>,
-    /// What follows for alerts.
+    /// The resulting alert changes.
     pub alerts: crate::Alerts,
 }
 
 impl Batch {
-    /// An empty one.
+    /// Creates an empty batch.
     pub fn new(writer: Writer) -> Batch {
         Batch {
             writer,
@@ -78,7 +80,7 @@ impl Batch {
         }
     }
 
-    /// Nothing to write.
+    /// Returns whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.reports.is_empty()
             && self.flush.is_none()
@@ -94,7 +96,7 @@ impl Batch {
             && self.alerts.is_empty()
     }
 
-    /// Server clock of the batch: the latest it names.
+    /// Returns the latest server time that occurs in the batch.
     pub(crate) fn now(&self) -> i64 {
         let contacts = self.states.contacts.values().map(|c| c.utimestamp);
         let agents = self.agents.iter().map(|a| a.last_contact);
@@ -105,70 +107,72 @@ impl Batch {
 /// A sample to store.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
-    /// Module.
+    /// The module.
     pub module: ModuleId,
-    /// Its time, Unix seconds.
+    /// The sample time, in Unix seconds.
     pub utimestamp: i64,
-    /// Ordinal among samples of this module and second.
+    /// The ordinal among the module's samples in the same second.
     pub n: u16,
     /// The value.
     pub value: Value,
 }
 
-/// What a report or a check teaches about an agent's own row. `None` = as it is.
+/// An update to an agent's row from a report or check. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AgentSeen {
-    /// Agent.
+    /// The agent.
     pub agent: AgentId,
-    /// Server clock; never goes back.
+    /// The time of the last contact by the server clock. The stored value never decreases.
     pub last_contact: i64,
-    /// The agent's own clock; never goes back.
+    /// The time of the last contact by the agent's clock. The stored value never decreases.
     pub last_remote_contact: i64,
-    /// Version of the software agent.
+    /// The version of the software agent.
     pub agent_version: Option<String>,
-    /// Operating system (`tconfig_os.id_os`).
+    /// The operating system (`tconfig_os.id_os`).
     pub os: Option<u16>,
-    /// Its version.
+    /// The operating system version.
     pub os_version: Option<String>,
-    /// Interval in seconds. When it differs, network checks that follow the agent's interval get new slots.
+    /// The interval in seconds. If it changes, network checks that inherit the agent's interval get new
+    /// slots.
     pub interval_s: Option<u32>,
-    /// Main address.
+    /// The main address.
     pub address: Option<String>,
-    /// Parent, 0 = none.
+    /// The parent agent; 0 = none.
     pub parent: Option<AgentId>,
-    /// Offset of its clock in hours.
+    /// The offset of the agent's clock, in hours.
     pub timezone_offset_h: Option<i8>,
-    /// Enabled or disabled by what it sent.
+    /// Whether the agent is disabled, if its report changed that.
     pub disabled: Option<bool>,
-    /// Learnt from a check alone: if the agent was deleted meanwhile, nothing is lost.
+    /// Whether the update comes only from a check. If so, nothing is lost when the agent has been deleted in
+    /// the meantime.
     pub of_check: bool,
 }
 
 impl AgentSeen {
-    /// It teaches nothing but the times.
+    /// Returns whether only the contact times are updated.
     fn is_only_heard(&self) -> bool {
         let AgentSeen { agent, last_contact, last_remote_contact, of_check, .. } = *self;
         *self == AgentSeen { agent, last_contact, last_remote_contact, of_check, ..AgentSeen::default() }
     }
 }
 
-/// What a report teaches about a module that stands. `None` = as it is.
+/// An update to an existing module from a report. Fields that are `None` stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ModuleSeen {
-    /// Module.
+    /// The module.
     pub module: ModuleId,
-    /// Free text.
+    /// The free-text description.
     pub description: Option<String>,
-    /// Tags that nothing else takes.
+    /// The report's tags that map to no other field.
     pub extended_info: Option<String>,
-    /// Interval in seconds.
+    /// The interval in seconds.
     pub interval_s: Option<u32>,
-    /// Lower and upper limit of warning, of critical.
+    /// The thresholds: warning minimum, warning maximum, critical minimum, critical maximum.
     pub limits: [Option<f64>; 4],
 }
 
 impl ModuleSeen {
-    /// Takes over what a later report teaches.
+    /// Merges the update from a later report into this one.
     pub(crate) fn merge(&mut self, later: &ModuleSeen) {
         macro_rules! take { ($($field:ident),*) => { $(if later.$field.is_some() { self.$field.clone_from(&later.$field); })* } }
         take!(description, extended_info, interval_s);
@@ -178,29 +182,31 @@ impl ModuleSeen {
     }
 }
 
-/// A flush of a server: the row of the run ledger, keyed (writer, incarnation, number).
+/// One flush of a server, stored as a run history row with the key (writer, incarnation, number).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Flush {
-    /// Grows with each batch of this incarnation; the same when a batch is sent again.
+    /// The sequence number. It increases with each batch of this incarnation and stays the same when a batch
+    /// is retried.
     pub number: u64,
-    /// Recorded executions: module and slot. Empty for what is no check.
+    /// The recorded executions: module and slot. Empty if the batch contains no checks.
     pub executions: Vec<(ModuleId, i64)>,
-    /// Server clock, Unix seconds.
+    /// The server time, in Unix seconds.
     pub now: i64,
 }
 
-/// A batch that is recorded.
+/// The outcome of a successful commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Committed {
-    /// By this call.
+    /// This call committed the batch.
     Done,
-    /// Before: its flush or all its reports were known. Nothing was written.
+    /// The batch was committed earlier: its flush or all its report keys already existed. Nothing was
+    /// written.
     AlreadyDone,
 }
 
-/// How a transaction ended short of a COMMIT with a known answer.
+/// The reason why a transaction ended without a confirmed COMMIT.
 #[derive(Debug)]
-#[allow(missing_docs)] // seen by the trait of commands alone
+#[allow(missing_docs)] // exposed only through the command trait
 pub enum Stop {
     Fenced,
     NoLease,
@@ -232,13 +238,14 @@ impl From<Stop> for CommitError {
 }
 
 impl Store {
-    /// Writes a batch in one transaction, or nothing of it.
+    /// Writes a batch atomically, in one transaction.
     pub async fn commit(&self, b: &Batch) -> Result<Committed, CommitError> {
         let keyed = !b.reports.is_empty() || b.flush.is_some();
         let repeatable = b.counts.is_empty() && b.events.is_empty() && b.alerts.is_empty();
         if !keyed && !repeatable {
             return Err(CommitError::NotDone(StoreError::Invalid(
-                "a batch with counts or events needs reports or a flush, so that it counts once".to_owned(),
+                "a batch with counts or events needs report keys or a flush, so that it is applied \
+                 only once".to_owned(),
             )));
         }
         let prepared =
@@ -251,7 +258,8 @@ impl Store {
         }
     }
 
-    /// A key was there: was all of it? One transaction writes all keys, so the flush's says it alone.
+    /// Determines, after a duplicate key error, whether the whole batch is already committed. All keys are
+    /// written in one transaction, so the flush key alone is conclusive.
     async fn known(&self, b: &Batch) -> Result<Committed, CommitError> {
         if let Some(flush) = &b.flush {
             return match self.is_recorded(&b.writer, flush.number).await {
@@ -267,10 +275,10 @@ impl Store {
         }
     }
 
-    /// Opens a transaction under the writer's fence.
+    /// Begins a transaction and checks the writer's fence.
     pub(crate) async fn begin(&self, w: &Writer) -> Result<Conn, Stop> {
         let mut conn = self.acquire().await?;
-        let stands = run!(conn, "asking the fence", |c| {
+        let stands = run!(conn, "checking the fence", |c| {
             c.execute("START TRANSACTION").await?;
             let row = sqlx::query(fence::FENCE).bind(&w.name).bind(w.session).bind(w.incarnation);
             Ok(row.fetch_optional(&mut *c).await?.is_some())
@@ -288,9 +296,10 @@ impl Store {
         }
     }
 
-    /// Ends it: COMMIT when the work was done and the lease still holds, else ROLLBACK.
+    /// Ends a transaction: COMMIT if the work succeeded and the lease is still valid, otherwise ROLLBACK.
     ///
-    /// The outer error is the connection's (time limit, epoch), the inner one the transaction's.
+    /// The outer error of `result` is a connection error (timeout, epoch change); the inner one is a
+    /// transaction error.
     pub(crate) async fn end<T>(
         &self,
         mut conn: Conn,
@@ -316,14 +325,16 @@ impl Store {
             Ok(()) => Ok(done),
             Err(error) => {
                 conn.discard();
-                // These answers say that it did not happen; any other silence or error leaves it open.
+                // These errors prove that the commit did not happen. After any other error or a timeout, the
+                // outcome is unknown.
                 let no = matches!(error.number(), Some(READ_ONLY | DEADLOCK | LOCK_WAIT));
                 Err(if no { Stop::Error(error) } else { Stop::Unknown(error) })
             }
         }
     }
 
-    /// The last look at the lease. A job's session is its own; the node's lease still has to hold.
+    /// Checks the lease one last time before COMMIT. A job has its own session, but the node's lease must
+    /// still be valid.
     fn may_commit(&self, w: &Writer) -> Result<(), Stop> {
         match (self.0.gate)() {
             None => Err(Stop::NoLease),
@@ -343,8 +354,8 @@ async fn roll_back(conn: &mut Conn) {
     }
 }
 
-/// `fenced!(store, writer, "doing what", |c| work)`: one transaction under the writer's fence, repeated when the server
-/// breaks a tie. The work is a block with `?` and ends in `Result<_, Stop>`.
+/// `fenced!(store, writer, "activity", |c| work)` runs one transaction under the writer's fence and retries
+/// it after a lock conflict. The work is a block that may use `?` and evaluates to `Result<_, TxAbort>`.
 macro_rules! fenced {
     ($store:expr, $w:expr, $doing:expr, |$c:ident| $body:expr) => {{
         let mut ties = 0;
@@ -365,7 +376,7 @@ macro_rules! fenced {
             match result {
                 Err(crate::batch::Stop::Error(error)) if error.is_tie() && ties < crate::batch::TIES => {
                     ties += 1;
-                    tracing::debug!(writer = %$w.name, ties, %error, "the transaction is repeated");
+                    tracing::debug!(writer = %$w.name, ties, %error, "retrying the transaction after a lock conflict");
                 }
                 other => break other,
             }
@@ -374,7 +385,7 @@ macro_rules! fenced {
 }
 pub(crate) use fenced;
 
-/// Errors of the connection out of those of the transaction.
+/// Separates connection errors (outer) from transaction errors (inner).
 pub(crate) fn sort_out<T>(result: Result<T, Stop>) -> Result<Result<T, Stop>, StoreError> {
     match result {
         Err(Stop::Error(error)) if error.is_connection() => Err(error),
@@ -382,7 +393,7 @@ pub(crate) fn sort_out<T>(result: Result<T, Stop>) -> Result<Result<T, Stop>, St
     }
 }
 
-/// A key that must be new.
+/// Maps the error of inserting a key that must be new: a duplicate becomes [`TxAbort::DuplicateKey`].
 pub(crate) fn known_key(error: sqlx::Error) -> Stop {
     if number(&error) == Some(DUPLICATE) { Stop::Known } else { Stop::Error(StoreError::Sql(error)) }
 }

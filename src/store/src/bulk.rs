@@ -1,29 +1,32 @@
-//! Statements of many rows with a few fixed sizes, so that the server's prepared statements are used again.
+//! Multi-row statements in a few fixed sizes, so that the server's prepared statements can be reused.
 
 use crate::StoreError;
 use sqlx::mysql::{MySqlArguments, MySqlConnection};
 use sqlx::{Arguments, AssertSqlSafe, Encode, MySql, Type};
 
-/// Row counts of a statement. A rest is rounded up by repeating its last row where that changes nothing.
+/// The allowed row counts of a statement. For idempotent statements, a remainder is padded by repeating its
+/// last row.
 const SHAPES: [usize; 11] = [1000, 512, 256, 128, 64, 32, 16, 8, 4, 2, 1];
-/// Repeated rows that cost less than one more statement: each is a look-up and an update.
+/// Maximum number of padding rows. Each costs a lookup and an update, and this many are cheaper than another
+/// statement.
 const PADDING: usize = 8;
-/// Bound bytes of one statement; far below the smallest packet limit in use (16 MiB).
+/// Maximum size of one statement's bound values, in bytes. Far below the smallest packet limit in use (16
+/// MiB).
 const MAX_BYTES: usize = 4 << 20;
 
 /// A statement with a repeated group of placeholders.
 pub(crate) struct Bulk {
-    /// Up to `VALUES ` or `IN (`.
+    /// The SQL up to and including `VALUES ` or `IN (`.
     pub(crate) head: &'static str,
-    /// One row: `(?,?)` or `?`.
+    /// The placeholders of one row: `(?,?)` or `?`.
     pub(crate) row: &'static str,
-    /// What follows the last row.
+    /// The SQL after the last row.
     pub(crate) tail: &'static str,
-    /// The same row twice is the same as once.
+    /// Whether repeating a row has no further effect.
     pub(crate) repeatable: bool,
 }
 
-/// Values of one row on their way into a statement.
+/// Collects the bound values of a statement.
 pub(crate) struct Binder {
     arguments: MySqlArguments,
     failed: Option<sqlx::error::BoxDynError>,
@@ -42,7 +45,7 @@ impl Binder {
 }
 
 impl Bulk {
-    /// Text with `rows` rows.
+    /// Returns the SQL text for `rows` rows.
     pub(crate) fn text(&self, rows: usize) -> String {
         let mut text = String::with_capacity(self.head.len() + self.tail.len() + rows * (self.row.len() + 1));
         text.push_str(self.head);
@@ -56,7 +59,7 @@ impl Bulk {
         text
     }
 
-    /// Runs it for all items, in their order. `size` estimates the bytes of one item.
+    /// Executes the statement for all items, in order. `size` estimates the size of one item in bytes.
     pub(crate) async fn run<T>(
         &self,
         conn: &mut MySqlConnection,
@@ -88,7 +91,7 @@ impl Bulk {
         Ok(())
     }
 
-    /// Rows of the statement for `n` items, and how many of them it takes.
+    /// Returns the row count of the statement to use for `n` items, and how many of the items it consumes.
     fn shape(&self, n: usize) -> (usize, usize) {
         let down = SHAPES.iter().copied().find(|shape| *shape <= n).unwrap_or(1);
         let up = SHAPES.iter().rev().copied().find(|shape| *shape >= n).unwrap_or(down);
@@ -96,19 +99,19 @@ impl Bulk {
     }
 }
 
-/// `?,?,..` for an `IN` list of fixed size.
+/// Returns `n` placeholders (`?,?,..`) for an `IN` list.
 pub(crate) fn marks(n: usize) -> String {
     let mut text = "?,".repeat(n);
     text.pop();
     text
 }
 
-/// Text cut to a number of characters.
+/// Truncates a text to `max` characters.
 pub(crate) fn cut(text: &str, max: usize) -> &str {
     text.char_indices().nth(max).map_or(text, |(at, _)| &text[..at])
 }
 
-/// A number that a column of type DOUBLE can hold.
+/// Converts a number to one that a DOUBLE column can hold: NaN becomes 0, and infinities are clamped.
 pub(crate) fn finite(number: f64) -> f64 {
     if number.is_nan() { 0.0 } else { number.clamp(f64::MIN, f64::MAX) }
 }

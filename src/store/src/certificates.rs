@@ -1,5 +1,5 @@
-//! Certificates that operators gave to consoles, with their keys: so a backup of the database holds them. Rows of `tdelivery`,
-//! which only consoles and workers may read.
+//! Custom console certificates and their private keys, stored in the database so that backups include them.
+//! They are rows of `tdelivery`, which only consoles and workers may read.
 
 use crate::batch::fenced;
 use crate::info::is_older;
@@ -14,7 +14,7 @@ statements! {
 }
 
 impl Store {
-    /// Node, and chain and key of its console as PEM.
+    /// Returns each node's name with the certificate chain and key of its console, as PEM.
     pub async fn certificates(&self) -> Result<Vec<(String, Secret)>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, String)> = run!(conn, "reading certificates", |c| {
@@ -26,9 +26,9 @@ impl Store {
         Ok(rows.into_iter().map(|(node, pem)| (node, Secret::new(pem))).collect())
     }
 
-    /// Keeps that of a node; an empty one in place of it when the node shows its own again.
+    /// Stores a node's certificate. Pass an empty `pem` when the node reverts to its default certificate.
     pub async fn keep_certificate(&self, w: &Writer, node: &str, pem: &Secret) -> Result<(), CommitError> {
-        Ok(fenced!(self, w, "keeping a certificate", |c| {
+        Ok(fenced!(self, w, "storing a certificate", |c| {
             sqlx::query(KEEP_CERTIFICATE).bind(node).bind(pem.expose()).execute(&mut *c).await?;
             Ok(())
         })?)

@@ -1,18 +1,19 @@
-//! The operator's changes, followed by number.
+//! The feed of configuration changes (`tchange`), read by sequence number.
 
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use elpis_monitor::AgentId;
 
-/// What changed since a number.
+/// The changes after a sequence number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// To be asked from the next time.
+    /// The sequence number to pass to the next query.
     pub last_seq: u64,
-    /// Agents to load again (they or their modules changed; gone = deleted), with their shards, each once.
+    /// The agents to reload because they or their modules changed, with their shards and without duplicates.
+    /// An agent that cannot be loaded was deleted.
     pub agents: Vec<(u16, AgentId)>,
-    /// Numbers after `last_seq` that are told here already.
+    /// The sequence numbers after `last_seq` that have already been returned.
     pub told: Vec<u64>,
 }
 
@@ -22,8 +23,9 @@ statements! {
 }
 
 impl Store {
-    /// Number to follow changes from; taken **before** agents are loaded. A little older than the newest one, so that
-    /// a change that is being committed now is not missed.
+    /// Returns the sequence number from which to follow changes. Call it **before** loading agents. The
+    /// number may be slightly older than the newest one, so that a change that is being committed is not
+    /// missed.
     pub async fn last_change(&self) -> Result<u64, StoreError> {
         let mut conn = self.acquire().await?;
         let newest: u64 =
@@ -31,13 +33,14 @@ impl Store {
         Ok(self.changes_since(newest.saturating_sub(1000)).await?.last_seq)
     }
 
-    /// Changes after `seq`. Numbers are given before their transaction commits: behind a gap that is younger than 10 s
-    /// the answer's `last_seq` does not move on, so what follows the gap may be told more than once.
+    /// Returns the changes after `seq`. Sequence numbers are assigned before their transaction commits, so
+    /// `last_seq` does not advance past a gap that is less than 10 s old. Changes after such a gap may
+    /// therefore be returned more than once.
     pub async fn changes_since(&self, seq: u64) -> Result<Changes, StoreError> {
         self.changes_after(seq, &[]).await
     }
 
-    /// The same without those that an earlier answer has told.
+    /// Like [`Store::changes_since`], but omits the changes that an earlier call returned (`delivered`).
     pub async fn changes_after(&self, seq: u64, told: &[u64]) -> Result<Changes, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(u64, u16, u32, bool)> = run!(conn, "reading changes", |c| Ok(sqlx::query_as(SINCE)
@@ -48,13 +51,13 @@ impl Store {
     }
 }
 
-/// Rows: (number, shard, agent, younger than 10 s), ascending.
+/// Builds the result from rows of (sequence number, shard, agent, less than 10 s old), in ascending order.
 fn follow(seq: u64, told: &[u64], rows: &[(u64, u16, u32, bool)]) -> Changes {
     let mut changes = Changes { last_seq: seq, ..Changes::default() };
     let mut held = false;
     let mut last = seq;
     for (number, shard, id, young) in rows {
-        // The first row after an asked-for 0 is no gap: older ones may be purged.
+        // When reading from 0, the first row does not indicate a gap: older rows may have been purged.
         held |= *young && *number != last + 1 && last != 0;
         last = *number;
         if held {
@@ -82,7 +85,7 @@ mod tests {
         let rows = [(5, 1, 10, false), (7, 2, 11, true), (8, 3, 12, true)];
         let young = follow(4, &[], &rows);
         assert_eq!((young.last_seq, young.agents.len(), young.told.as_slice()), (5, 3, &[7, 8][..]));
-        // What filled the gap meanwhile is told, the rest not again.
+        // The change that filled the gap is returned, and the others are not repeated.
         let filled = follow(5, &young.told, &[(6, 4, 13, true), rows[1], rows[2]]);
         assert_eq!((filled.last_seq, filled.agents), (8, vec![(4, AgentId(13))]));
         assert_eq!(follow(8, &[], &[]).last_seq, 8);

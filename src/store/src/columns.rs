@@ -1,4 +1,5 @@
-//! Columns of agents, modules and states, and how rows become nouns. One list for reading, one for writing each.
+//! The columns of agents, modules and states, and the mapping between rows and structs. There is one column
+//! list for reading each and one for writing.
 
 use crate::ServerKind;
 use crate::bulk::{Binder, cut, finite};
@@ -10,7 +11,7 @@ use elpis_monitor::{
 use sqlx::mysql::MySqlRow;
 use sqlx::{Decode, MySql, Row, Type};
 
-/// Columns of `tagent a`, in the order of [`agent`].
+/// The columns of `tagent a`, in the order that [`agent`] reads them.
 macro_rules! agent_columns {
     () => {
         "a.id_agent, a.name, a.alias, a.address, a.id_group, a.`interval`, a.mode, a.disabled, a.quiet, \
@@ -18,7 +19,7 @@ macro_rules! agent_columns {
          a.timezone_offset, a.last_contact, a.last_remote_contact, a.next_position"
     };
 }
-/// Columns of `tagent_module m`, in the order of [`module`].
+/// The columns of `tagent_module m`, in the order that [`module`] reads them.
 macro_rules! module_columns {
     () => {
         "m.id_agent_module, m.id_agent, m.position, m.name, m.id_type_module, m.id_module, m.description, m.extended_info, \
@@ -32,7 +33,7 @@ macro_rules! module_columns {
          m.max_timeout, m.max_retries, m.flag"
     };
 }
-/// Columns of `tmodule_state s` and `tagent_data_inc i`, in the order of [`state`].
+/// The columns of `tmodule_state s` and `tagent_data_inc i`, in the order that [`state`] reads them.
 macro_rules! state_columns {
     () => {
         "s.data, s.status, s.known_status, s.last_status, s.last_known_status, s.status_changes, s.utimestamp, \
@@ -43,7 +44,7 @@ macro_rules! state_columns {
 }
 pub(crate) use {agent_columns, module_columns, state_columns};
 
-/// Reads the columns of a row one after another.
+/// A cursor that reads the columns of a row in order.
 pub(crate) struct Reader<'r> {
     row: &'r MySqlRow,
     next: usize,
@@ -65,7 +66,7 @@ impl<'r> Reader<'r> {
     }
 }
 
-/// An agent, and the place of its next module.
+/// Reads an agent and the position of its next module.
 pub(crate) fn agent(r: &mut Reader<'_>) -> Result<(Agent, u16), sqlx::Error> {
     let agent = Agent {
         id: AgentId(r.take()?),
@@ -97,7 +98,7 @@ pub(crate) fn agent(r: &mut Reader<'_>) -> Result<(Agent, u16), sqlx::Error> {
     Ok((agent, r.take()?))
 }
 
-/// A module.
+/// Reads a module.
 pub(crate) fn module(r: &mut Reader<'_>) -> Result<Module, sqlx::Error> {
     let id = ModuleId(r.take()?);
     let agent = AgentId(r.take()?);
@@ -169,7 +170,8 @@ fn threshold(r: &mut Reader<'_>) -> Result<Threshold, sqlx::Error> {
     })
 }
 
-/// A state as its row says it, brought up to the last sample by the agent's rows; a module without a row is new.
+/// Reads a module state and advances it to the last sample, using the values from the agent's contact rows. A
+/// module without a state row gets the initial state.
 pub(crate) fn state(
     r: &mut Reader<'_>,
     module: &Module,
@@ -209,7 +211,7 @@ pub(crate) fn state(
     Ok(state)
 }
 
-/// Columns of a module that are written, in the order of [`bind_module`].
+/// The module columns that are written, in the order that [`bind_module`] binds them.
 macro_rules! module_names {
     () => {
         "id_agent, position, id_type_module, id_module, name, description, extended_info, module_interval, \
@@ -229,12 +231,12 @@ macro_rules! module_marks {
         "?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
     };
 }
-/// One row of [`module_names`].
+/// The placeholders for one row of [`module_names`].
 pub(crate) const MODULE_MARKS: &str = concat!("(", module_marks!());
-/// The same behind an id.
+/// Like [`MODULE_PLACEHOLDERS`], with a leading placeholder for the id.
 pub(crate) const MODULE_MARKS_WITH_ID: &str = concat!("(?,", module_marks!());
 
-/// Characters kept of a TEXT column (64 KiB of bytes).
+/// Maximum number of characters stored in a TEXT column, which holds 64 KiB.
 const MAX_TEXT: usize = 16_000;
 
 pub(crate) fn bind_module(q: &mut Binder, m: &Module) {

@@ -1,8 +1,10 @@
-//! Thins out old numbers in place ([`elpis_monitor::compact`] decides how), so that years fit on a small disk.
+//! Downsamples old numeric samples in place, so that years of data fit on a small disk.
+//! [`elpis_monitor::compact`] decides which rows remain.
 //!
-//! A *pass* goes through all modules once, and takes what has become old since the last one. It works in blocks: one
-//! transaction reads rows with locks, replaces them, and notes how far the pass is. So nothing is done twice, wherever it is
-//! interrupted, and a late sample comes either before or after.
+//! A *pass* visits every module once and processes the samples that have become old enough since the previous
+//! pass. It works in batches: one transaction reads and locks rows, replaces them, and saves the progress.
+//! Nothing is therefore processed twice after an interruption, and a late sample is written either before or
+//! after the batch.
 
 mod settings;
 
@@ -27,11 +29,12 @@ use tokio::time::{Instant, sleep};
 pub(crate) use settings::{CHOSEN, STATEMENTS as OF_SETTINGS};
 
 const DAY: i64 = 86_400;
-/// Modules looked up at once.
+/// Number of modules fetched per query.
 const MODULES: u32 = 200;
-/// Rows read at once.
+/// Number of rows fetched per query.
 const ROWS: usize = 1000;
-/// Rows that a block replaces, about, and how long it reads at most: others may wait for it.
+/// Approximate number of rows that one batch replaces, and the maximum time it spends reading. Other writers
+/// may be waiting for its locks.
 const ENOUGH: usize = 500;
 const HOLD: Duration = Duration::from_millis(30);
 
@@ -54,30 +57,31 @@ pub(crate) fn texts() -> Vec<String> {
     vec![FEWER.text(2), needless("tagent_data")]
 }
 
-/// How far it is. Stored as JSON: fields are added, never changed.
+/// The progress of downsampling. Stored as JSON: fields may be added, but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Progress {
-    /// What is older is done.
+    /// Samples older than this time have been downsampled.
     done: i64,
-    /// The pass under way.
+    /// The current pass, if any.
     pass: Option<Pass>,
 }
 
-/// A pass under way.
+/// A pass in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Pass {
-    /// It takes what is older.
+    /// The pass processes samples older than this time.
     cut: i64,
-    /// Modules before this one are done,
+    /// The current module. Modules with lower ids are finished.
     module: u32,
-    /// and of this one what is older than this.
+    /// The current module's samples older than this time are finished.
     at: i64,
 }
 
 impl Progress {
-    /// PURE: a pass begins once a day's numbers have become old; one that was interrupted goes on.
+    /// Starts a pass once another day of samples is old enough, or resumes an interrupted one. Performs no
+    /// I/O.
     fn go_on(self, chosen: &Compaction, now: i64) -> Progress {
         let step_s = chosen.step_s();
         let cut = (now - i64::from(chosen.days) * DAY).div_euclid(step_s) * step_s;
@@ -87,24 +91,24 @@ impl Progress {
     }
 }
 
-/// What one run of the compaction did.
+/// The result of one downsampling run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Compacted {
-    /// Why it did not work, or stopped.
+    /// The reason why the run did not start or stopped early.
     pub off: Option<CompactionOff>,
-    /// Rows that went.
+    /// The number of rows deleted.
     pub gone: u64,
-    /// Rows that stand for them now.
+    /// The number of rows inserted to replace them.
     pub new: u64,
-    /// The time was over before the pass.
+    /// Whether the time ran out before the pass finished.
     pub more: bool,
-    /// Nothing has become old since the last pass.
+    /// Whether no pass was due, because too few samples have aged since the last one.
     pub waits: bool,
-    /// The longest transaction: others may have waited for it.
+    /// The duration of the longest transaction, which other writers may have waited for.
     pub longest: Duration,
 }
 
-/// One transaction's work.
+/// The result of one transaction.
 struct Block {
     progress: Progress,
     gone: usize,
@@ -112,7 +116,7 @@ struct Block {
 }
 
 impl Store {
-    /// Thins out what is old enough, for about as long as `time`.
+    /// Downsamples the samples that are old enough, running for about `time` at most.
     pub async fn compact(&self, w: &Writer, now: i64, time: Duration) -> Result<Compacted, CommitError> {
         let until = Instant::now() + time;
         let chosen = self.compaction().await.map_err(CommitError::NotDone)?;
@@ -130,7 +134,7 @@ impl Store {
             let modules = self.courses(pass.module).await.map_err(CommitError::NotDone)?;
             let began = Instant::now();
             let block: Result<Result<Block, CompactionOff>, Stop> =
-                fenced!(self, w, "thinning out old numbers", |c| block(c, w, &progress, &modules).await);
+                fenced!(self, w, "downsampling old samples", |c| block(c, w, &progress, &modules).await);
             match block? {
                 Ok(block) => {
                     progress = block.progress;
@@ -144,7 +148,7 @@ impl Store {
             }
             let took = began.elapsed();
             done.longest = done.longest.max(took);
-            // Half of the time is others'.
+            // Leave half of the time to other writers.
             sleep(took).await;
         }
         Ok(done)
@@ -158,14 +162,14 @@ impl Store {
     }
 }
 
-/// Goes on with the pass from where it is, through some of these modules. None: the pass is over.
+/// Continues the pass through some of `modules`, starting at the saved position. An empty list ends the pass.
 async fn block(
     c: &mut MySqlConnection,
     w: &Writer,
     progress: &Progress,
     modules: &[(u32, u16)],
 ) -> Result<Result<Block, CompactionOff>, Stop> {
-    // Looked at each time: from the moment when numbers move elsewhere, they stay as they are.
+    // Re-read the settings for each batch: once archiving is enabled, samples must stay unchanged.
     let chosen = settings::read(c).await?;
     if let Some(off) = chosen.off() {
         return Ok(Err(off));
@@ -217,7 +221,8 @@ async fn block(
     Ok(Ok(Block { progress, gone: gone.len(), new: new.len() }))
 }
 
-/// PURE: where a module goes on, if there may be more of it. Its last step is left for then, unless it is all there is.
+/// Returns the time at which to resume if the module may have more rows. The rows of the last step are left
+/// for the next query, unless all rows belong to that step. Performs no I/O.
 fn rest(rows: &mut Vec<Stored>, step_s: i64) -> Option<i64> {
     let last = rows.last().filter(|_| rows.len() >= ROWS)?.0.0;
     let begin = last.div_euclid(step_s) * step_s;
@@ -241,12 +246,12 @@ mod tests {
         let first = Progress::default().go_on(&chosen, NOW);
         let cut = first.pass.as_ref().unwrap().cut;
         assert!(cut % 3600 == 0 && (NOW - 30 * DAY - 3600..=NOW - 30 * DAY).contains(&cut));
-        assert_eq!(first.clone().go_on(&chosen, NOW + 9999), first, "it goes on with the same cut");
+        assert_eq!(first.clone().go_on(&chosen, NOW + 9999), first, "an interrupted pass must keep its cutoff");
         let ended = Progress { done: cut, pass: None };
         assert_eq!(ended.clone().go_on(&chosen, NOW + DAY - 3600), ended);
         assert_eq!(ended.clone().go_on(&chosen, NOW + DAY).pass.unwrap().cut, cut + DAY);
         let later = Compaction { days: 60, ..chosen };
-        assert_eq!(ended.clone().go_on(&later, NOW + DAY), ended, "what was done stays done");
+        assert_eq!(ended.clone().go_on(&later, NOW + DAY), ended, "a longer delay must not reset the progress");
     }
 
     #[test]

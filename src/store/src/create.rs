@@ -1,4 +1,4 @@
-//! New agents and modules, many in one transaction.
+//! Creates agents and modules, many in one transaction.
 
 use crate::batch::{Stop, TIES, fenced, write};
 use crate::bulk::{Binder, Bulk, cut};
@@ -20,7 +20,7 @@ statements! {
     NAMED = "SELECT id_agent FROM tagent WHERE name=?";
     COUNT_ROW = "INSERT INTO tagent_count (id_agent) VALUES (?) ON DUPLICATE KEY UPDATE id_agent=id_agent";
     LOCK = concat!("SELECT ", agent_columns!(), " FROM tagent a WHERE a.id_agent=? FOR UPDATE");
-    /// The list comes first in the join and in key order: so are the locks.
+    /// The list is first in the join and sorted by key, so the rows are locked in key order.
     LOCK_ALL = concat!("SELECT ", agent_columns!(), " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id FOR UPDATE");
     POSITIONS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', np SMALLINT UNSIGNED PATH '$[1]')) v \
@@ -33,7 +33,7 @@ const MODULES_OF: &str = concat!(
     module_columns!(),
     " FROM tagent_module m WHERE m.delete_pending=0 AND m.id_agent IN ("
 );
-/// Keys of a short list.
+/// Number of placeholders in a short key list.
 const FEW: usize = 4;
 
 const AGENTS: Bulk = Bulk {
@@ -80,32 +80,35 @@ pub(crate) fn texts() -> Vec<String> {
     [lists.as_slice(), &bulks].concat()
 }
 
-/// Modules have fifty columns. The server keeps the statement for each connection, and a slow one is logged whole.
+/// Maximum number of modules per INSERT. A module has about fifty columns, the server caches the statement
+/// for each connection, and a slow statement is logged in full.
 const MODULES_AT_ONCE: usize = 128;
 
-/// Characters of an agent's and of a module's name.
+/// Maximum lengths of agent and module names, in characters.
 const AGENT_NAME: usize = 255;
 const MODULE_NAME: usize = 600;
 
-/// What is to stand.
+/// A request to create an agent or modules.
 #[derive(Clone, Debug)]
 pub enum New {
-    /// An agent with these modules. By name: when it stands already, missing modules are made.
+    /// An agent with its modules. If an agent of that name already exists, only the missing modules are
+    /// created.
     Agent(Box<Agent>, Vec<Module>),
-    /// Modules of an agent that stands, by name.
+    /// Modules of an existing agent. Those whose name already exists are not created again.
     Modules(AgentId, Vec<Module>),
 }
 
-/// What stands now.
+/// The stored result of a [`CreateRequest`].
 #[derive(Debug)]
 pub enum Made {
-    /// With all its modules, and with fresh states where they are new.
+    /// The agent with all its modules. New modules have their initial state.
     Agent(Box<LoadedAgent>),
-    /// In the order asked for, with ids and positions. One that stood is as it was.
+    /// The modules in request order, with their ids and positions. A module that already existed is
+    /// unchanged.
     Modules(AgentId, Vec<Module>),
 }
 
-/// `by`: the node, or who else it was.
+/// Builds the event for a new agent. `by` names the node or other creator.
 fn new_agent(agent: &Agent, by: &str, now: i64) -> Event {
     Event {
         agent: agent.id,
@@ -123,9 +126,11 @@ fn new_agent(agent: &Agent, by: &str, now: i64) -> Event {
 }
 
 impl Store {
-    /// Makes agents and modules in one transaction, with the events, counters, schedules and changes that belong to them.
-    /// What cannot be made spoils nothing else: the rest is made in several transactions then. `now`: the server clock,
-    /// Unix seconds. The answer has the order asked for. After an error some may stand; asking again changes nothing.
+    /// Creates agents and modules in one transaction, together with their events, counters, schedules and
+    /// change records. `now` is the server time in Unix seconds. The results are in request order.
+    ///
+    /// A request that cannot be fulfilled does not affect the others, which are then created in several
+    /// transactions. After an error, some objects may already exist; retrying is safe.
     pub async fn create(
         &self,
         w: &Writer,
@@ -149,7 +154,7 @@ impl Store {
                         }
                     }
                 }
-                // One of them is the culprit.
+                // One of the requests caused the error. Bisect to find it.
                 Err(Stop::Error(error)) if error.is_for_good() || error.is_absence() => match &part[..] {
                     [one] => made[*one] = Some(Err(error)),
                     many => {
@@ -163,7 +168,7 @@ impl Store {
         let ids: Vec<AgentId> = agents.values().copied().collect();
         let loaded = self.load_agents(&ids).await.map_err(CommitError::Unknown)?;
         let loaded: HashMap<AgentId, LoadedAgent> = loaded.into_iter().map(|a| (a.agent.id, a)).collect();
-        let gone = || Err(StoreError::NotFound("agent that was just created".to_owned()));
+        let gone = || Err(StoreError::NotFound("newly created agent".to_owned()));
         let agent = |at| agents.get(&at).and_then(|id| loaded.get(id)).cloned();
         let made = (0..).zip(made).map(|(at, made)| {
             made.or_else(|| Some(Ok(Made::Agent(Box::new(agent(at)?))))).unwrap_or_else(gone)
@@ -171,10 +176,10 @@ impl Store {
         Ok(made.collect())
     }
 
-    /// The agent of this name.
+    /// Returns the id of the agent with this name.
     pub async fn agent_named(&self, name: &str) -> Result<Option<AgentId>, StoreError> {
         let mut conn = self.acquire().await?;
-        let id: Option<u32> = run!(conn, "looking for an agent", |c| {
+        let id: Option<u32> = run!(conn, "looking up an agent", |c| {
             Ok(sqlx::query_scalar(NAMED).bind(name).fetch_optional(&mut *c).await?)
         })?;
         Ok(id.map(AgentId))
@@ -187,12 +192,12 @@ impl New {
         modules
     }
 
-    /// What no database has to be asked for.
+    /// Performs the validation that needs no database access.
     fn check(&self) -> Result<(), StoreError> {
         let bad = |name: &str, max: usize| name.is_empty() || name.chars().count() > max;
         let refuse = |what: &str, name: &str, max: usize| {
             let name = cut(name, 40);
-            StoreError::Invalid(format!("the {what} name {name:?} has no or more than {max} characters"))
+            StoreError::Invalid(format!("the {what} name {name:?} must have 1 to {max} characters"))
         };
         if let New::Agent(agent, _) = self
             && bad(&agent.name, AGENT_NAME)
@@ -230,7 +235,7 @@ async fn make(
     Ok(ids.into_iter().zip(added.into_iter().map(plain)).collect())
 }
 
-/// The agent's id; its row, counters, event and change when it is new.
+/// Returns the agent's id. If the agent is new, inserts its row, counters, event and change record first.
 pub(crate) async fn insert_agent(
     c: &mut MySqlConnection,
     a: &Agent,
@@ -241,7 +246,7 @@ pub(crate) async fn insert_agent(
     made.first().copied().ok_or_else(|| StoreError::NotFound(format!("agent {}", a.name)).into())
 }
 
-/// The same of many, in the order asked for.
+/// Like [`insert_agent`] for many agents. The ids are in input order.
 async fn insert_agents(
     c: &mut MySqlConnection,
     agents: &[Agent],
@@ -261,7 +266,7 @@ async fn insert_agents(
         }
         c.execute("SAVEPOINT agents").await?;
         match AGENTS.run(c, &new, agent_bytes, bind_agent).await {
-            // Somebody else was first with one of them, and has committed.
+            // Another writer has just created one of these agents and committed.
             Err(error) if number(&error) == Some(DUPLICATE) && tries < TIES => {
                 c.execute("ROLLBACK TO agents").await?;
                 stand = by_name(c, agents).await?;
@@ -282,10 +287,10 @@ async fn insert_agents(
     }
     let id = |agent: &Agent| stand.get(same(&agent.name)).map(|stands| stands.id);
     let ids: Option<Vec<AgentId>> = agents.iter().map(id).collect();
-    ids.ok_or_else(|| StoreError::NotFound("agent that was just created".to_owned()).into())
+    ids.ok_or_else(|| StoreError::NotFound("newly created agent".to_owned()).into())
 }
 
-/// The database takes names for the same that differ in blanks at the end.
+/// Removes trailing spaces, which the database ignores when it compares names.
 fn same(name: &str) -> &str {
     name.trim_end_matches(' ')
 }
@@ -333,7 +338,7 @@ fn bind_agent(q: &mut Binder, a: &&Agent) {
     q.add(Shard::of_agent(&a.name).number());
 }
 
-/// Tells the servers that these agents, or modules of theirs, are new or changed.
+/// Records a change for each agent, so that the servers reload the agent and its modules.
 pub(crate) async fn tell<'a>(
     c: &mut MySqlConnection,
     agents: impl Iterator<Item = &'a Agent>,
@@ -346,7 +351,7 @@ pub(crate) async fn tell<'a>(
     CHANGES.run(c, &rows, |_| 16, bind).await
 }
 
-/// Inserts what is missing; `true` = it was.
+/// Inserts the modules that do not exist yet. Returns each module with `true` if it was inserted.
 pub(crate) async fn add_modules(
     c: &mut MySqlConnection,
     id: AgentId,
@@ -356,7 +361,8 @@ pub(crate) async fn add_modules(
     Ok(add_modules_to(c, &[(id, modules)], now).await?.into_iter().flatten().collect())
 }
 
-/// The same for many agents. Locks their counters, then their rows, in key order: the order of every writer.
+/// Like [`add_modules`] for many agents. Locks their counters and then their rows, in key order, as every
+/// writer does.
 async fn add_modules_to(
     c: &mut MySqlConnection,
     wanted: &[(AgentId, &[Module])],
@@ -388,7 +394,7 @@ async fn add_modules_to(
         for module in modules.iter().filter(is_missing) {
             new.push(Module { agent: *id, position: *position, ..module.clone() });
             *position = position.checked_add(1).ok_or_else(|| {
-                StoreError::Invalid(format!("agent {} has had 65,535 modules; no more fit", agent.name))
+                StoreError::Invalid(format!("agent {} has reached the lifetime limit of 65,535 modules; no more can be added", agent.name))
             })?;
         }
     }
@@ -421,10 +427,10 @@ async fn add_modules_to(
         .iter()
         .map(added)
         .collect::<Option<Vec<_>>>()
-        .ok_or_else(|| StoreError::NotFound("modules that were just created".to_owned()).into())
+        .ok_or_else(|| StoreError::NotFound("newly created module".to_owned()).into())
 }
 
-/// States, counters, schedule and change of new modules.
+/// Writes the initial states, counters, schedules and change records of new modules.
 async fn introduce(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i64) -> Result<(), Stop> {
     let mut states: Vec<_> = new.iter().map(|(a, m)| (m.id, a.id, ModuleState::new(m))).collect();
     states.sort_by_key(|s| s.0);
@@ -446,7 +452,7 @@ async fn introduce(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i64)
     Ok(())
 }
 
-/// Says from when on checks run, and how often (seconds; 0 = not).
+/// Records from when each check runs, and its interval in seconds (0 = not scheduled).
 pub(crate) async fn schedule(
     c: &mut MySqlConnection,
     rows: &[(ModuleId, i64, u32)],
@@ -465,23 +471,25 @@ pub(crate) async fn schedule(
         .await
 }
 
-/// Seconds between the slots of a check as the ledger expects them; 0 = it does not run on the grid.
+/// Returns the seconds between a check's slots as the run history expects them; 0 = the check does not run at
+/// a fixed interval.
 pub(crate) fn runs_each(agent: &Agent, module: &Module) -> u32 {
     let stands = agent.disabled || module.disabled || !module.cron.is_empty();
     if stands { 0 } else { interval_of(agent, module) }
 }
 
-/// Modules of an agent by name.
+/// The existing modules of an agent, indexed by name.
 #[derive(Default)]
 struct Standing {
     all: Vec<Module>,
     exact: HashMap<String, usize>,
-    /// Without blanks around it and letter case: so far names that differ only there may both stand.
+    /// The index by name, ignoring case and surrounding spaces. Modules whose names differ only in that
+    /// respect can currently coexist.
     plain: HashMap<String, usize>,
 }
 
 impl Standing {
-    /// Of these agents; one without modules is not there.
+    /// Reads the modules of these agents. Agents without modules are omitted.
     async fn read(c: &mut MySqlConnection, ids: &[AgentId]) -> Result<HashMap<AgentId, Standing>, Stop> {
         let mut all: HashMap<AgentId, Standing> = HashMap::new();
         for part in ids.chunks(KEYS) {
@@ -505,7 +513,7 @@ impl Standing {
         self.all.push(module);
     }
 
-    /// The exact name wins.
+    /// Finds a module by name, preferring an exact match.
     fn find(&self, name: &str) -> Option<&Module> {
         let at = self.exact.get(name).or_else(|| self.plain.get(&plain_name(name)))?;
         self.all.get(*at)

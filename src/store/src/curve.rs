@@ -1,4 +1,4 @@
-//! Stored samples around late ones: what they have to fit into.
+//! Reads the stored samples around late samples, which must be merged into the existing series.
 
 use crate::error::{DENIED, number};
 use crate::load::fill;
@@ -9,16 +9,18 @@ use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
-/// Modules asked for at once.
+/// Number of modules per query.
 const MODULES: usize = 16;
-/// Rows read of one module behind a time; texts are long.
+/// Maximum number of rows read per module after the given time. The limit for text samples is lower because
+/// they are large.
 const NUMBERS: u32 = 5_000;
 const TEXTS: u32 = 300;
 
-/// Rows of a module: time and ordinal, value. `false` = there are more, later ones.
+/// A module's rows as ((time, ordinal), value), and whether the list is complete (`false` = there are later
+/// rows).
 pub type StoredRows = (Vec<((i64, u16), Value)>, bool);
 
-/// The last row up to a time, and those after it.
+/// Builds the query for the last row up to a time and the rows after it.
 fn around(table: &str, most: u32) -> String {
     let one = format!(
         "(SELECT id_agent_module, utimestamp, n, data FROM {table} WHERE id_agent_module=? AND utimestamp<=? \
@@ -42,8 +44,8 @@ pub(crate) fn texts() -> Vec<String> {
     [of("tagent_data", NUMBERS), of("tagent_data_string", TEXTS)].concat()
 }
 
-/// Deletes rows that late samples made needless. During an update the right to it may be missing: such a row says again
-/// what holds anyway.
+/// Deletes rows that late samples made redundant. During a rolling update the DELETE privilege may be
+/// missing. That is harmless, because such a row only repeats the preceding value.
 pub(crate) async fn drop_needless(
     c: &mut MySqlConnection,
     rows: &[(ModuleId, i64, u16)],
@@ -55,7 +57,7 @@ pub(crate) async fn drop_needless(
     let json = serde_json::to_string(&list).unwrap_or_default();
     for table in ["tagent_data", "tagent_data_string"] {
         match sqlx::query(AssertSqlSafe(needless(table))).bind(&json).execute(&mut *c).await {
-            Err(error) if number(&error) == Some(DENIED) => tracing::debug!(%error, "needless rows stay"),
+            Err(error) if number(&error) == Some(DENIED) => tracing::debug!(%error, "redundant samples were not deleted"),
             other => {
                 other?;
             }
@@ -65,7 +67,8 @@ pub(crate) async fn drop_needless(
 }
 
 impl Store {
-    /// Stored samples of modules since a time (Unix seconds), with the last one before it. `text`: they are text modules.
+    /// Returns each module's stored samples since a time (Unix seconds), including the last sample before it.
+    /// `text` selects text modules.
     pub async fn stored_since(
         &self,
         modules: &[(ModuleId, i64)],
@@ -79,7 +82,7 @@ impl Store {
         }
         let mut conn = self.acquire().await?;
         for chunk in modules.chunks(MODULES) {
-            let rows: Vec<(u32, i64, u16, Value)> = run!(conn, "reading samples around late ones", |c| {
+            let rows: Vec<(u32, i64, u16, Value)> = run!(conn, "reading samples adjacent to late samples", |c| {
                 let mut query = sqlx::query(AssertSqlSafe(around(table, most)));
                 for (module, since) in fill(chunk, MODULES) {
                     query = query.bind(module.0).bind(*since).bind(module.0).bind(*since);
@@ -99,7 +102,7 @@ impl Store {
             }
         }
         for (rows, whole) in found.values_mut() {
-            // The last module of a chunk fills it up.
+            // A short chunk is padded with its last module, which produces duplicate rows.
             rows.sort_by_key(|(at, _)| *at);
             rows.dedup_by_key(|(at, _)| *at);
             *whole = rows.len() < most as usize;

@@ -1,19 +1,19 @@
-//! Where the database is, and as whom.
+//! The database address and credentials.
 
 use crate::StoreError;
 use sqlx::mysql::MySqlConnectOptions;
 use std::str::FromStr;
 
-/// A text that is never shown in logs or errors.
+/// A string that never appears in logs or error messages.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Wraps a text.
+    /// Wraps a string.
     pub fn new(text: impl Into<String>) -> Secret {
         Secret(text.into())
     }
-    /// The text itself.
+    /// Returns the secret value.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -25,27 +25,28 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// One announced address of the database. Connections belong to an epoch: a new epoch closes them all.
+/// An announced database address. Connections belong to an epoch, and a new epoch closes them all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Number that grows with every change of the address or of the primary behind it.
+    /// A number that increases whenever the address or the primary behind it changes.
     pub epoch: u64,
-    /// `mysql://host:port/db`, `mysql://localhost/db?socket=/path`, with `ssl-mode=` and `ssl-ca=` where needed.
+    /// `mysql://host:port/db` or `mysql://localhost/db?socket=/path`, with `ssl-mode=` and `ssl-ca=` where
+    /// needed.
     pub url: String,
-    /// Account.
+    /// The database user.
     pub user: String,
-    /// Its password; empty = none.
+    /// The user's password; empty = none.
     pub password: Secret,
 }
 
 impl Endpoint {
-    /// Options for the database itself. TLS is asked for where the address is no socket and names no `ssl-mode`:
-    /// the server's certificate is then demanded, but not its name.
+    /// Returns the options for connecting to the database. TLS is required unless the URL names a socket or
+    /// sets `ssl-mode`. The server must then present a certificate, but its host name is not verified.
     pub(crate) fn options(&self) -> Result<MySqlConnectOptions, StoreError> {
         self.parse(&self.url)
     }
 
-    /// Options for the server without a database, and the database's name.
+    /// Returns the options for connecting to the server without selecting a database, and the database name.
     pub(crate) fn server_options(&self) -> Result<(MySqlConnectOptions, String), StoreError> {
         let (base, query) = self.url.split_once('?').unwrap_or((&self.url, ""));
         let after = base.find("://").map_or(0, |at| at + 3);
@@ -54,7 +55,7 @@ impl Endpoint {
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {
             return Err(StoreError::Endpoint(format!(
-                "the database name {name:?} cannot be used; take letters, digits, _ and -"
+                "invalid database name {name:?}; use only letters, digits, _ and -"
             )));
         }
         let url = format!("{}/?{query}", &base[..slash.unwrap_or(base.len())]);
@@ -63,11 +64,11 @@ impl Endpoint {
 
     fn parse(&self, url: &str) -> Result<MySqlConnectOptions, StoreError> {
         if !url.starts_with("mysql://") && !url.starts_with("mariadb://") {
-            return Err(StoreError::Endpoint("the address must begin with mysql://".to_owned()));
+            return Err(StoreError::Endpoint("the URL must begin with mysql://".to_owned()));
         }
-        // The parser's own message may repeat the address; ours does not.
+        // The parser's error message may include the URL, so it is not passed on.
         let options = MySqlConnectOptions::from_str(url)
-            .map_err(|_| StoreError::Endpoint("it is no address like mysql://host:3306/name".to_owned()))?;
+            .map_err(|_| StoreError::Endpoint("expected a URL such as mysql://host:3306/name".to_owned()))?;
         let options = options.username(&self.user).statement_cache_capacity(200);
         let options = match self.password.expose() {
             "" => options,

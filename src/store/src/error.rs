@@ -1,63 +1,65 @@
-//! What can go wrong, in words for an operator.
+//! The store's error types. Their messages are written for operators.
 
 use sqlx::mysql::MySqlDatabaseError;
 
-/// A failed read, or a write of which nothing was stored.
+/// A failed read, or a failed write that stored nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The configured address or account cannot be used.
-    #[error("the database address cannot be used: {0}")]
+    /// The configured URL or account is invalid.
+    #[error("invalid database URL: {0}")]
     Endpoint(String),
-    /// The database did not answer in time; the connection was dropped.
-    #[error("the database did not answer within {seconds} s while {doing}; it is tried again")]
+    /// The database did not respond in time, and the connection was dropped.
+    #[error("the database did not respond within {seconds} s while {doing}; the operation will be retried")]
     Timeout {
-        /// How long was waited.
+        /// The timeout, in seconds.
         seconds: u64,
-        /// What was going on.
+        /// The activity that timed out.
         doing: &'static str,
     },
-    /// Another address was announced while this was running; it is to be repeated there.
-    #[error("the database moved to another address; the work is repeated there")]
+    /// A new endpoint was announced during the operation, which must be retried there.
+    #[error("the database moved to a new address; the operation will be retried there")]
     Moved,
-    /// The server or the driver said no.
-    #[error("the database refused: {0}")]
+    /// The server or the driver returned an error.
+    #[error("database error: {0}")]
     Sql(#[source] sqlx::Error),
-    /// The schema cannot be brought up to date.
-    #[error("the database schema cannot be brought up to date: {0}")]
+    /// The schema migration failed.
+    #[error("cannot migrate the database schema: {0}")]
     Migrate(String),
-    /// The history database does not do what it should; says why, and what to do.
+    /// The history database failed. The message gives the cause and the remedy.
     #[error("{0}")]
     History(String),
-    /// Something in the request cannot be stored.
+    /// The request contains a value that cannot be stored.
     #[error("{0}")]
     Invalid(String),
-    /// There is no such agent, module or event.
+    /// The agent, module, event or other object does not exist.
     #[error("there is no {0}")]
     NotFound(String),
     /// A newer session or incarnation of this writer is registered.
-    #[error("writer {0} is superseded: a newer session or process of it is registered; this one must stop")]
+    #[error("writer {0} has been superseded by a newer session or process and must stop")]
     Superseded(String),
-    /// The name is taken by something else.
+    /// The request conflicts with existing data, such as a name that is already in use.
     #[error("{0}")]
     Taken(String),
-    /// Some, not all, reports of a batch are recorded already: states it was computed from are stale.
+    /// Some but not all reports of a batch are already recorded, so the states it was computed from are
+    /// stale.
     #[error(
-        "some reports of the batch are recorded already; ask for the known ones, load the agents, build it anew"
+        "some reports in the batch are already recorded; query the recorded reports, reload the agents \
+         and rebuild the batch"
     )]
     PartlyKnown,
 }
 
-/// Why a fenced write did not happen for sure.
+/// The reason why a fenced write failed or may have failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
-    /// The fence has no row with this session and incarnation: their time is over. Nothing was written.
-    #[error("the write was refused by the fence: this session or process of the writer is over")]
+    /// The fence has no row with this session and incarnation, because they have ended. Nothing was written.
+    #[error("the fence rejected the write: this writer's session or process has been superseded")]
     Fenced,
-    /// The lease was not valid right before the COMMIT. Nothing was written.
-    #[error("the write was held back: this node's lease is not valid now")]
+    /// The lease was not valid immediately before COMMIT. Nothing was written.
+    #[error("the write was not committed: this node has no valid lease")]
     NoLease,
-    /// COMMIT was sent and its answer never came. The same batch must be committed again: it counts once.
-    #[error("it is not known whether the write happened ({0}); the same batch is sent again")]
+    /// COMMIT was sent, but no response arrived. The same batch must be retried; it is applied only once.
+    #[error("the outcome of the write is unknown ({0}); the same batch will be retried")]
     Unknown(#[source] StoreError),
     /// Nothing was written.
     #[error("nothing was written: {0}")]
@@ -71,7 +73,7 @@ impl From<sqlx::Error> for StoreError {
 }
 
 impl StoreError {
-    /// Number of a server's error.
+    /// Returns the server's error number, if this is a server error.
     pub fn number(&self) -> Option<u16> {
         match self {
             StoreError::Sql(error) => number(error),
@@ -79,12 +81,13 @@ impl StoreError {
         }
     }
 
-    /// The server refuses what was to be stored: the same content will be refused again.
+    /// Returns whether the data itself was rejected, so that a retry with the same content would fail again.
     pub fn is_for_good(&self) -> bool {
         match self {
             StoreError::Invalid(_) | StoreError::Sql(sqlx::Error::Encode(_)) => true,
             StoreError::Sql(sqlx::Error::Database(error)) => {
-                // Data exceptions and broken constraints; MySQL files some under general errors.
+                // Data exceptions (class 22) and constraint violations (class 23). MySQL reports some of them
+                // as general errors.
                 let class = error.code().is_some_and(|code| code.starts_with("22") || code.starts_with("23"));
                 class || matches!(self.number(), Some(TOO_LARGE | BAD_TEXT | CUT_OFF))
             }
@@ -92,17 +95,18 @@ impl StoreError {
         }
     }
 
-    /// What it was about is not there.
+    /// Returns whether the requested object does not exist.
     pub fn is_absence(&self) -> bool {
         matches!(self, StoreError::NotFound(_))
     }
 
-    /// A tie between transactions that the server broke, or a lock not given in time: repeating may succeed at once.
+    /// Returns whether this is a deadlock or a lock wait timeout. An immediate retry may succeed.
     pub(crate) fn is_tie(&self) -> bool {
         matches!(self.number(), Some(DEADLOCK | LOCK_WAIT))
     }
 
-    /// The connection ended or the database moved while this was asked: another try may be answered at once.
+    /// Returns whether the connection was lost or the database moved during the operation. An immediate retry
+    /// may succeed.
     pub fn is_passing(&self) -> bool {
         use sqlx::Error::{Io, PoolClosed, WorkerCrashed};
         match self {
@@ -111,7 +115,7 @@ impl StoreError {
         }
     }
 
-    /// This connection is of no use any more.
+    /// Returns whether the connection has become unusable.
     pub(crate) fn is_connection(&self) -> bool {
         match self {
             StoreError::Sql(sqlx::Error::Database(_)) => matches!(self.number(), Some(READ_ONLY | KILLED)),
@@ -129,7 +133,7 @@ pub(crate) const KILLED: u16 = 1927;
 pub(crate) const DUPLICATE: u16 = 1062;
 pub(crate) const NO_DATABASE: u16 = 1049;
 pub(crate) const NO_TABLE: u16 = 1146;
-/// A right on a table is missing.
+/// The account lacks a privilege on a table.
 pub(crate) const DENIED: u16 = 1142;
 pub(crate) const NO_VARIABLE: u16 = 1193;
 const TOO_LARGE: u16 = 1153;

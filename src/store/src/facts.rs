@@ -1,4 +1,4 @@
-//! What the database is, for a support bundle: version of the server, of the schema, sizes of the tables.
+//! Database diagnostics for a support bundle: the server version, the schema version and table sizes.
 
 use crate::pool::run;
 use crate::statements::statements;
@@ -12,35 +12,35 @@ statements! {
         FROM information_schema.TABLES WHERE TABLE_SCHEMA=DATABASE() ORDER BY TABLE_NAME";
 }
 
-/// Facts about the database; nothing of what it holds.
+/// Metadata about the database. Contains none of its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct DatabaseFacts {
-    /// Version of the server.
+    /// The server version.
     pub server: String,
-    /// Newest migration; `None` = this account may not read it.
+    /// The latest applied migration; `None` if this account may not read it.
     pub schema: Option<i64>,
-    /// Tables that this account sees.
+    /// The tables that are visible to this account.
     pub tables: Vec<TableSize>,
 }
 
-/// A table as the server estimates it.
+/// The size of a table, as estimated by the server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct TableSize {
-    /// Name.
+    /// The table name.
     pub name: String,
-    /// Rows, roughly.
+    /// The approximate number of rows.
     pub rows: i64,
-    /// Bytes of rows.
+    /// The size of the rows, in bytes.
     pub data_bytes: i64,
-    /// Bytes of indexes.
+    /// The size of the indexes, in bytes.
     pub index_bytes: i64,
 }
 
 impl Store {
-    /// Facts about the database.
+    /// Collects the database diagnostics.
     pub async fn facts(&self) -> Result<DatabaseFacts, StoreError> {
         let mut conn = self.acquire().await?;
-        let server: String = run!(conn, "asking the server's version", |c| Ok(sqlx::query_scalar(SERVER)
+        let server: String = run!(conn, "reading the server version", |c| Ok(sqlx::query_scalar(SERVER)
             .fetch_one(&mut *c)
             .await?))?;
         let mut conn = self.acquire().await?;

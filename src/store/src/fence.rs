@@ -1,4 +1,4 @@
-//! Who may write: one row a writer.
+//! Write fencing: one row for each writer determines which session and process may write.
 
 use crate::pool::run;
 use crate::statements::statements;
@@ -6,23 +6,23 @@ use crate::{Store, StoreError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A process that writes, as its fence row knows it.
+/// A writing process, as identified in its fence row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Writer {
     /// `<node name>/<role>` or `job/<name>`.
     pub name: String,
-    /// Session of the node; of a job: its epoch.
+    /// The node's session, or the epoch if the writer is a job.
     pub session: u64,
-    /// Counter of process starts on the node.
+    /// The number of process starts on the node.
     pub incarnation: u64,
 }
 
 impl Writer {
-    /// Name of the node, or `job`.
+    /// Returns the node name, or `job` for a job.
     pub fn node(&self) -> &str {
         self.name.split_once('/').map_or(self.name.as_str(), |(node, _)| node)
     }
-    /// A singleton job, whose session is not the node's.
+    /// Returns whether the writer is a singleton job, whose session is independent of the node's.
     pub(crate) fn is_job(&self) -> bool {
         self.name.starts_with("job/")
     }
@@ -37,12 +37,15 @@ statements! {
     STANDS = "SELECT session, incarnation FROM cluster_fence WHERE writer=?";
 }
 
-/// How long a takeover repeats itself.
+/// How long registering or raising a fence row is retried.
 const RAISE_FOR: Duration = Duration::from_secs(5);
 
 impl Store {
-    /// Makes or raises this writer's own row. Waits for a transaction in flight of an earlier process of the same
-    /// writer. [`StoreError::Superseded`]: a newer one is registered already.
+    /// Creates or raises this writer's own fence row. Waits for any in-flight transaction of an earlier
+    /// process of the same writer.
+    ///
+    /// # Errors
+    /// [`StoreError::Superseded`] if a newer session or process is already registered.
     pub async fn register(&self, w: &Writer) -> Result<(), StoreError> {
         let again = Again::until(RAISE_FOR, "registering the writer");
         loop {
@@ -63,14 +66,15 @@ impl Store {
         })
     }
 
-    /// Takeover: shuts out these writers below the given session. Waits for their transactions in flight; repeats
-    /// itself until the outcome is known, for at most 5 s a row. State may be read after it succeeded, not before.
+    /// Fences out all sessions of these writers below the given session, for a takeover. Waits for their
+    /// in-flight transactions and retries until the outcome is known, for at most 5 s per row. State must not
+    /// be read until this has succeeded.
     pub async fn raise(&self, rows: &[(String, u64)]) -> Result<(), StoreError> {
         let mut rows: Vec<&(String, u64)> = rows.iter().collect();
         rows.sort();
-        // One statement a row: no lock is held while another one is waited for.
+        // Use one statement per row, so that no lock is held while waiting for another.
         for (writer, session) in rows {
-            let again = Again::until(RAISE_FOR, "taking over");
+            let again = Again::until(RAISE_FOR, "fencing the previous writer");
             loop {
                 let result = again.limit(self.raise_once(writer, *session)).await;
                 if let Some(result) = again.judge(result).await {
@@ -83,14 +87,14 @@ impl Store {
 
     async fn raise_once(&self, writer: &str, session: u64) -> Result<(), StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "taking over", |c| {
+        run!(conn, "fencing the previous writer", |c| {
             sqlx::query(RAISE).bind(writer).bind(session).execute(&mut *c).await?;
             Ok(())
         })
     }
 }
 
-/// Repeating of what is the same when done twice, until it succeeds, fails for good, or its time is over.
+/// Retries an idempotent operation until it succeeds, fails permanently or times out.
 struct Again {
     until: Instant,
     limit: Duration,
@@ -107,7 +111,7 @@ impl Again {
         tokio::time::timeout_at(self.until, work).await.map_err(late)?
     }
 
-    /// `None` = once more.
+    /// Returns the final result, or `None` after a short delay if the operation should be retried.
     async fn judge<T>(&self, result: Result<T, StoreError>) -> Option<Result<T, StoreError>> {
         match result {
             Err(error) if (error.is_tie() || error.is_connection()) && Instant::now() < self.until => {

@@ -1,4 +1,5 @@
-//! What happened to a module, for its graphs: events of the main database, and old ones of the history database.
+//! A module's events for its graphs, read from the main database and, for archived events, the history
+//! database.
 
 use crate::history::{Found, old};
 use crate::pool::run;
@@ -16,26 +17,26 @@ statements! {
         AND utimestamp>=? AND utimestamp<? ORDER BY utimestamp DESC, id_event DESC LIMIT ?";
 }
 
-/// An event of a module as its graph marks it.
+/// An event of a module, shown as a marker on its graph.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Happened {
-    /// Unix seconds.
+    /// The event time, in Unix seconds.
     pub at: i64,
-    /// Such as `going_unknown` or `alert_fired`.
+    /// The event type, such as `going_unknown` or `alert_fired`.
     pub event_type: String,
-    /// As events have it.
+    /// The severity number, as stored in `tevent`.
     pub severity: u8,
-    /// Its text.
+    /// The event text.
     pub text: String,
 }
 
-/// Its time and number come first.
+/// A query row. In both row types, the time and the event id come first.
 type StateRow = (i64, u64, String);
 type Row = (i64, u64, String, u8, String);
 
-/// The newest rows of both databases since `from`, newest first. `binds`: what the statement asks for, before its limit. Those of
-/// the main one are enough if nothing of that time has moved, or if they are as many as are wanted. Of rows that are in both,
-/// that of the main one counts.
+/// Returns the newest rows since `from` from both databases, newest first. `binds` are the statement's
+/// parameters before its limit. The main database suffices if nothing in that range has been archived, or if
+/// it fills the limit. If a row is in both databases, the main database's copy is used.
 async fn newest<T>(
     store: &Store,
     (sql, binds): (&'static str, &[i64]),
@@ -49,7 +50,7 @@ where
     let query = || binds.iter().fold(sqlx::query_as::<_, T>(sql), |query, bind| query.bind(*bind)).bind(most);
     let mut conn = store.acquire().await?;
     let mut rows =
-        run!(conn, "reading what happened to a module", |c| Ok(query().fetch_all(&mut *c).await?))?;
+        run!(conn, "reading a module's events", |c| Ok(query().fetch_all(&mut *c).await?))?;
     drop(conn);
     let seam = store.seam_of_events().await?;
     let oldest = rows.iter().map(|row| place(row).0).min();
@@ -68,7 +69,7 @@ where
 }
 
 impl Store {
-    /// The latest state events of a module before `to`, ascending: time, type.
+    /// Returns the time and type of a module's latest state events before `to`, in ascending order.
     pub async fn state_events(
         &self,
         module: ModuleId,
@@ -78,8 +79,9 @@ impl Store {
         Ok(self.states_in(module, (0, to), most).await?.0)
     }
 
-    /// The same of a time. Those before its begin say in which state it begins; the last one before the move is still in the main
-    /// database, so a time after it needs no others.
+    /// Like [`Store::state_events`] for a time range. The events before the range determine its initial
+    /// state. The last state event before the archive boundary stays in the main database, so a range after
+    /// the boundary does not need the history database.
     pub(crate) async fn states_in(
         &self,
         module: ModuleId,
@@ -94,7 +96,7 @@ impl Store {
 }
 
 impl SampleReader<'_> {
-    /// What happened to a module in `[from, to)`, the newest first, at most `most`.
+    /// Returns up to `max_rows` events of a module in `[from, to)`, newest first.
     pub async fn happened(
         &self,
         module: ModuleId,

@@ -1,5 +1,6 @@
-//! What agents' files say beyond settings and values. The table came with schema 3: while a cluster is being updated, a
-//! new program may meet a database that does not have it yet, and goes on without.
+//! The information that agents report besides settings and values. Its table was added in schema 3. During a
+//! rolling update, a newer version may run against a database without the table and then continues without
+//! it.
 
 use crate::bulk::Bulk;
 use crate::columns::Reader;
@@ -23,7 +24,8 @@ const WRITE: Bulk = Bulk {
     tail: " ON DUPLICATE KEY UPDATE info=VALUES(info)",
     repeatable: true,
 };
-/// Deleted and written anew: the data server has no right to UPDATE there, and gets none while a cluster is updated.
+/// Report keys are deleted and reinserted, because the data server has no UPDATE privilege on this table and
+/// is not granted one during a rolling update.
 const FORGET: Bulk =
     Bulk { head: "DELETE FROM treport_done WHERE report_key IN (", row: "?", tail: ")", repeatable: true };
 const REPEAT: Bulk = Bulk {
@@ -42,7 +44,8 @@ pub(crate) fn texts() -> Vec<String> {
     vec![list(LOAD, "a.shard", KEYS), WRITE.text(2), FORGET.text(2), REPEAT.text(2)]
 }
 
-/// The table is not there yet, or not for this account.
+/// Returns whether the error means that the table does not exist yet, or that this account has no access to
+/// it yet.
 pub(crate) fn is_older(error: &sqlx::Error) -> bool {
     matches!(number(error), Some(NO_TABLE | DENIED))
 }
@@ -53,7 +56,7 @@ fn read(row: &sqlx::mysql::MySqlRow) -> Result<(AgentId, AgentInfo), sqlx::Error
     Ok((agent, serde_json::from_str(&info).unwrap_or_default()))
 }
 
-/// Of agents by shard or id.
+/// Loads the information of agents selected by shard or id.
 pub(crate) async fn load(
     c: &mut MySqlConnection,
     column: &'static str,
@@ -70,7 +73,8 @@ pub(crate) async fn load(
     }
 }
 
-/// Agents whose row found no table yet: it is to be written again.
+/// The agents whose information could not be written because the table did not exist yet. It must be written
+/// again.
 #[derive(Debug, Default)]
 pub(crate) struct Missed {
     any: AtomicBool,
@@ -89,7 +93,7 @@ impl Missed {
     }
 }
 
-/// Writes what changed.
+/// Writes the changed information.
 pub(crate) async fn write(
     c: &mut MySqlConnection,
     infos: &[(AgentId, AgentInfo)],
@@ -113,7 +117,7 @@ pub(crate) async fn write(
     }
 }
 
-/// Notes when reports without a time of their own came last.
+/// Records the latest arrival times of reports without a timestamp.
 pub(crate) async fn repeats(c: &mut MySqlConnection, repeats: &[([u8; 32], i64)]) -> Result<(), sqlx::Error> {
     let last: std::collections::BTreeMap<&[u8; 32], i64> =
         repeats.iter().map(|(key, at)| (key, *at)).collect();
@@ -127,15 +131,16 @@ pub(crate) async fn repeats(c: &mut MySqlConnection, repeats: &[([u8; 32], i64)]
 }
 
 impl Store {
-    /// Whether what was said of this agent could not be written: it has to be said again. Asked once.
+    /// Returns whether this agent's information could not be written and must be submitted again. Clears the
+    /// flag.
     pub fn has_missed_info(&self, agent: AgentId) -> bool {
         self.0.missed.take(agent)
     }
 
-    /// What an agent's files say.
+    /// Returns the information that an agent has reported.
     pub async fn agent_info(&self, agent: AgentId) -> Result<AgentInfo, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading what an agent's files say", |c| {
+        run!(conn, "reading agent information", |c| {
             match sqlx::query(ONE).bind(agent.0).fetch_optional(&mut *c).await {
                 Ok(row) => Ok(row.as_ref().map(read).transpose()?.map(|(_, info)| info).unwrap_or_default()),
                 Err(error) if is_older(&error) => Ok(AgentInfo::default()),

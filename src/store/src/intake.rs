@@ -1,7 +1,8 @@
-//! What data servers share about bad input: reports that crashed one, the rate of new agents, and limits that are exceeded.
+//! Ingest protection state that data servers share: reports that crashed a server, the rate of new agents,
+//! and exceeded limits.
 //!
-//! During a rolling update the tables may not exist yet. Then crashes are counted on each node alone and new agents are not
-//! limited.
+//! During a rolling update the tables may not exist yet. Each node then counts crashes on its own, and new
+//! agents are not limited.
 
 use crate::batch::{Stop, fenced};
 use crate::bulk::{Bulk, cut};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
 use std::fmt;
 
-/// As long as reports are remembered as processed.
+/// How long crashes are stored, in seconds. Matches the retention of processed report keys.
 const CRASH_RETENTION_S: i64 = 7 * 86_400;
 
 statements! {
@@ -22,7 +23,7 @@ statements! {
         ORDER BY utimestamp DESC LIMIT 10000";
     EXPIRE_CRASHES = "DELETE FROM treport_crash WHERE utimestamp<?";
     EXPIRE_HITS = "DELETE FROM tlimit_hit WHERE expires<?";
-    /// Row 0 counts nothing. Its lock serializes the nodes.
+    /// Row 0 holds no count. Locking it serializes the nodes.
     LOCK_NEW_AGENTS = "INSERT INTO tagent_creation (id_minute, agents) VALUES (0, 0) ON DUPLICATE KEY UPDATE agents=0";
     EXPIRE_NEW_AGENTS = "DELETE FROM tagent_creation WHERE id_minute>0 AND id_minute<=?";
     NEW_AGENTS = "SELECT CAST(COALESCE(SUM(agents), 0) AS UNSIGNED) FROM tagent_creation";
@@ -30,7 +31,7 @@ statements! {
         ON DUPLICATE KEY UPDATE agents=agents+VALUES(agents)";
 }
 
-/// The worker's statement.
+/// Reads the current limit hits. Used by the worker.
 pub(crate) const LIMIT_HITS: &str = "SELECT id_agent, agent_name, limit_value, expires FROM tlimit_hit WHERE expires>=? ORDER BY id_agent LIMIT 1000";
 
 const ADD_CRASHES: Bulk = Bulk {
@@ -51,14 +52,14 @@ pub(crate) fn texts() -> Vec<String> {
     vec![ADD_CRASHES.text(2), ADD_HITS.text(2)]
 }
 
-/// A data server ended while it was processing a report.
+/// A crash of a data server while it was processing a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportCrash {
     /// The report's key.
     pub report: [u8; 32],
-    /// Random; the same for all reports of one crash.
+    /// A random id, shared by all reports of the same crash.
     pub id: u64,
-    /// When it was noticed, Unix seconds.
+    /// When the crash was detected, in Unix seconds.
     pub time: i64,
 }
 
@@ -71,23 +72,23 @@ pub enum LimitKind {
     Modules,
 }
 
-/// A report exceeded a limit.
+/// A record that a report exceeded a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitHit {
-    /// Which limit.
+    /// The limit that was exceeded.
     pub kind: LimitKind,
-    /// 0 for [`LimitKind::NewAgents`], of which only the latest hit is stored.
+    /// The agent; 0 for [`LimitKind::NewAgents`], for which only the latest hit is stored.
     pub agent: AgentId,
-    /// Name of the agent.
+    /// The name of the agent.
     pub agent_name: String,
-    /// The setting at that time.
+    /// The value of the limit at the time of the hit.
     pub limit: u32,
-    /// When the hit expires unless another report renews it, Unix seconds.
+    /// When the hit expires unless another report renews it, in Unix seconds.
     pub until: i64,
 }
 
 impl LimitHit {
-    /// Raising the limit ends a hit at once.
+    /// Returns whether the hit still applies. Raising the limit ends it immediately.
     fn applies(&self, settings: &Settings) -> bool {
         let current = match self.kind {
             LimitKind::NewAgents => settings.max_new_agents_per_hour,
@@ -116,7 +117,7 @@ impl fmt::Display for LimitHit {
 }
 
 impl Store {
-    /// Recent crashes on all nodes.
+    /// Returns the recent crashes on all nodes.
     pub async fn report_crashes(&self, now: i64) -> Result<Vec<ReportCrash>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(Vec<u8>, u64, i64)> = run!(conn, "reading crashes", |c| {
@@ -130,7 +131,7 @@ impl Store {
         Ok(rows.into_iter().filter_map(crash).collect())
     }
 
-    /// Stores crashes and limit hits, and deletes those that have expired. Repeating it is harmless.
+    /// Stores crashes and limit hits, and deletes expired ones. Idempotent.
     pub async fn record_intake(
         &self,
         w: &Writer,
@@ -141,7 +142,8 @@ impl Store {
         Ok(fenced!(self, w, "recording crashes and limit hits", |c| record(c, crashes, hits, now).await)?)
     }
 
-    /// Counts up to `wanted` new agents against the cluster's hourly `limit`, and returns how many may be created.
+    /// Counts up to `requested` new agents against the cluster's hourly `limit`, and returns how many may be
+    /// created.
     pub async fn reserve_new_agents(
         &self,
         w: &Writer,
@@ -155,7 +157,7 @@ impl Store {
         })?)
     }
 
-    /// The limits that reports currently exceed.
+    /// Returns the limits that reports currently exceed.
     pub async fn limit_hits(&self, now: i64) -> Result<Vec<LimitHit>, StoreError> {
         let settings = self.settings().await?;
         let mut conn = self.acquire().await?;

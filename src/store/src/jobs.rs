@@ -1,5 +1,5 @@
-//! What runs once in the cluster (`tjob`): a row for each job. The worker that has the job writes it under the job's own
-//! fence row, so whoever lost the job changes nothing any more.
+//! The state of singleton jobs (`tjob`), one row per job. The worker that owns a job writes the row under the
+//! job's own fence, so a previous owner can no longer change it.
 
 use crate::batch::{fenced, write};
 use crate::bulk::cut;
@@ -29,23 +29,23 @@ statements! {
 }
 pub(crate) const ALL: &str = "SELECT name, description, node, state, started, took_ms, result, next_run, asked FROM tjob ORDER BY name";
 
-/// How the last run of a job went.
+/// The status of a job's latest run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobState {
-    /// It has not run yet.
+    /// The job has not run yet.
     #[default]
     New,
-    /// It runs.
+    /// The job is running.
     Running,
-    /// It did its work.
+    /// The run succeeded.
     Done,
-    /// It did not; the result says why.
+    /// The run failed; the result gives the reason.
     Failed,
 }
 
 impl JobState {
-    /// As stored and shown.
+    /// Returns the name that is stored and displayed.
     pub fn as_str(self) -> &'static str {
         match self {
             JobState::New => "new",
@@ -56,26 +56,26 @@ impl JobState {
     }
 }
 
-/// A job and its last run. Times are Unix seconds, 0 = never.
+/// A job and its latest run. Times are in Unix seconds; 0 = never.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobRow {
-    /// Name.
+    /// The job name.
     pub name: String,
-    /// What it does, in a sentence.
+    /// A one-sentence description of the job.
     pub description: String,
-    /// Node whose worker had it last.
+    /// The node whose worker last owned the job.
     pub node: String,
-    /// How the last run went.
+    /// The status of the latest run.
     pub state: JobState,
-    /// Start of the last run.
+    /// The start time of the latest run.
     pub started: i64,
-    /// How long it took, milliseconds.
+    /// The duration of the latest run, in milliseconds.
     pub took_ms: u64,
-    /// What it came to, or why it failed.
+    /// The result of the latest run, or the reason why it failed.
     pub result: String,
-    /// When it is due.
+    /// When the next run is due.
     pub next_run: i64,
-    /// When an operator wanted it to run now; 0 = nobody waits.
+    /// When an operator requested an immediate run; 0 = no pending request.
     pub asked: i64,
 }
 
@@ -98,7 +98,8 @@ fn read(row: &MySqlRow) -> Result<JobRow, sqlx::Error> {
 }
 
 impl Writer {
-    /// A singleton job. Its epoch alone tells holders apart: incarnations of different nodes cannot be compared.
+    /// Returns the writer for a singleton job. Only the epoch distinguishes its owners, because incarnations
+    /// of different nodes are not comparable.
     pub fn of_job(name: &str, epoch: u64) -> Writer {
         Writer { name: format!("job/{name}"), session: epoch, incarnation: 0 }
     }
@@ -109,21 +110,22 @@ impl Writer {
 }
 
 impl Store {
-    /// This node has the job from now on. Whoever had it before is shut out, and a run that did not end is over.
+    /// Makes this node the owner of the job. Fences out the previous owner and marks an unfinished run as
+    /// failed.
     pub async fn take_job(&self, w: &Writer, description: &str, node: &str) -> Result<(), CommitError> {
         self.register(w).await.map_err(CommitError::NotDone)?;
-        Ok(fenced!(self, w, "taking a job", |c| {
+        Ok(fenced!(self, w, "acquiring a job", |c| {
             let query = sqlx::query(TAKE).bind(w.job()).bind(cut(description, 500)).bind(cut(node, 100));
             query.bind(INTERRUPTED).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
-    /// What the job remembers of its runs before, on whatever node they were; empty = nothing yet. `None`: the database is
-    /// older than this program and keeps no such thing.
+    /// Returns the state that earlier runs of the job saved, on any node; empty = nothing saved yet. Returns
+    /// `None` if the schema has no table for it yet.
     pub async fn recall(&self, w: &Writer) -> Result<Option<String>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading what a job remembers", |c| {
+        run!(conn, "reading a job's saved state", |c| {
             match sqlx::query_scalar::<_, String>(RECALL).bind(w.job()).fetch_optional(&mut *c).await {
                 Err(error) if is_older(&error) => Ok(None),
                 memory => Ok(Some(memory?.unwrap_or_default())),
@@ -131,22 +133,23 @@ impl Store {
         })
     }
 
-    /// The same as a value; as by default where there is nothing yet.
+    /// Deserializes the job's saved state, or returns the default if there is none.
     ///
     /// # Errors
-    /// Also when it cannot be read: the job must not begin anew.
+    /// If the query fails or the state cannot be parsed. The job must not start from scratch in that case.
     pub async fn remembered<T: Default + DeserializeOwned>(&self, w: &Writer) -> Result<T, CommitError> {
         let memory = self.recall(w).await.map_err(CommitError::NotDone)?.filter(|memory| !memory.is_empty());
         let Some(memory) = memory else { return Ok(T::default()) };
         serde_json::from_str(&memory).map_err(|error| {
             let job = w.job();
             CommitError::NotDone(StoreError::Invalid(format!(
-                "what the job {job} has done so far cannot be read ({error}), so it does nothing; look at tjob_memory"
+                "the job {job} cannot run because its saved state is unreadable ({error}); check the \
+                 table tjob_memory"
             )))
         })
     }
 
-    /// Writes events, and what the job remembers from now on: both, or nothing.
+    /// Writes events and the job's new saved state atomically.
     pub async fn record_events(&self, w: &Writer, events: &[Event], memory: &str) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "writing events", |c| {
             write::events(c, events).await?;
@@ -155,34 +158,34 @@ impl Store {
         })?)
     }
 
-    /// The row of a job that was taken.
+    /// Returns the row of a job that has been acquired.
     pub async fn job(&self, w: &Writer) -> Result<JobRow, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a job", |c| {
             let row = sqlx::query(ONE).bind(w.job()).fetch_optional(&mut *c).await?;
             let row =
-                row.ok_or_else(|| StoreError::NotFound(format!("row of the job {} in tjob", w.job())))?;
+                row.ok_or_else(|| StoreError::NotFound(format!("row for the job {} in tjob", w.job())))?;
             Ok(read(&row)?)
         })
     }
 
-    /// Says when the job runs next.
+    /// Sets the time of the job's next run.
     pub async fn plan_job(&self, w: &Writer, next_run: i64) -> Result<(), CommitError> {
-        Ok(fenced!(self, w, "planning a job", |c| {
+        Ok(fenced!(self, w, "scheduling a job", |c| {
             sqlx::query(PLAN).bind(next_run).bind(w.job()).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
-    /// A run begins; whoever asked for one has it.
+    /// Records the start of a run, which also clears any pending run request.
     pub async fn begin_job(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
-        Ok(fenced!(self, w, "beginning a job", |c| {
+        Ok(fenced!(self, w, "recording the start of a job", |c| {
             sqlx::query(BEGIN).bind(now).bind(w.job()).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
-    /// The run is over: what it came to, or why it failed.
+    /// Records the end of a run, with its result or the reason why it failed.
     pub async fn end_job(
         &self,
         w: &Writer,
@@ -193,14 +196,14 @@ impl Store {
             Ok(text) => (JobState::Done, text),
             Err(text) => (JobState::Failed, text),
         };
-        Ok(fenced!(self, w, "ending a job", |c| {
+        Ok(fenced!(self, w, "recording the result of a job", |c| {
             let query = sqlx::query(END).bind(state.as_str()).bind(took_ms).bind(cut(text, 1000));
             query.bind(w.job()).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
-    /// All jobs; none while the schema is older than they are.
+    /// Returns all jobs, or none if the schema has no job table yet.
     pub async fn jobs(&self) -> Result<Vec<JobRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading jobs", |c| {

@@ -1,4 +1,4 @@
-//! How long data is kept: an operator's choice in `tconfig`, which the purge obeys.
+//! Retention settings, stored in `tconfig` and applied by the purge job.
 
 use crate::batch::Stop;
 use crate::command::{Act, Applied, Command, Touched};
@@ -7,7 +7,7 @@ use crate::statements::statements;
 use crate::{Store, StoreError};
 use sqlx::mysql::MySqlConnection;
 
-/// Longest choice: a hundred years.
+/// Maximum retention in days: a hundred years.
 const LONGEST: u32 = 36_500;
 
 statements! {
@@ -16,14 +16,14 @@ statements! {
         ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
-/// Days that data is kept; 0 = for ever.
+/// The retention periods, in days; 0 = forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeepDays {
-    /// Numeric samples (`days_purge`); they go by whole months.
+    /// The retention of numeric samples (`days_purge`), which are deleted a whole month at a time.
     pub samples: u32,
-    /// Texts (`string_purge`).
+    /// The retention of text samples (`string_purge`).
     pub texts: u32,
-    /// Events (`event_purge`).
+    /// The retention of events (`event_purge`).
     pub events: u32,
 }
 
@@ -48,26 +48,26 @@ async fn read(c: &mut MySqlConnection) -> Result<KeepDays, sqlx::Error> {
 }
 
 impl Store {
-    /// What is chosen; what `tconfig` does not name, or names badly, is as by default.
+    /// Returns the retention periods. Missing or invalid values in `tconfig` fall back to their defaults.
     pub async fn keep_days(&self) -> Result<KeepDays, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading keep times", |c| Ok(read(c).await?))
+        run!(conn, "reading the retention settings", |c| Ok(read(c).await?))
     }
 }
 
-/// Chooses how long data is kept; what is too old goes with the next purge, within the hour.
+/// The command that sets the retention periods. Expired data is deleted by the next purge, within an hour.
 #[derive(Clone, Copy, Debug)]
 pub struct SetKeepDays(pub KeepDays);
 
 impl Command for SetKeepDays {
     type Done = ();
-    const DOING: &'static str = "choosing keep times";
+    const DOING: &'static str = "saving the retention settings";
 
     fn check(&self) -> Result<(), StoreError> {
         let KeepDays { samples, texts, events } = self.0;
         match [samples, texts, events].into_iter().find(|days| *days > LONGEST) {
             Some(days) => {
-                Err(StoreError::Invalid(format!("{days} days are more than {LONGEST}; 0 keeps for ever")))
+                Err(StoreError::Invalid(format!("{days} days exceeds the maximum of {LONGEST}; use 0 to keep data forever")))
             }
             None => Ok(()),
         }
@@ -92,7 +92,7 @@ impl Command for SetKeepDays {
         let touched = Touched {
             kind: "setting".to_owned(),
             id: 0,
-            name: "days that data is kept".to_owned(),
+            name: "retention (days)".to_owned(),
             of: String::new(),
             act: Act::Changed,
             changes: changes.collect(),

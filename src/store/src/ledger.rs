@@ -1,4 +1,4 @@
-//! The run ledger: what ran, what was due, and where the two differ.
+//! The run history: compares the recorded check runs with those that were due.
 
 use crate::pool::run;
 use crate::statements::statements;
@@ -9,13 +9,15 @@ use std::collections::BTreeMap;
 mod pack;
 pub(crate) use pack::Packed;
 
-/// Seconds around a change of settings in which nothing is demanded: servers follow changes within a second or two.
+/// Seconds before and after a settings change in which no runs are expected. Servers apply changes within a
+/// second or two.
 const GRACE_S: i64 = 5;
-/// How long a run may take with the default timeout and retry. The result of a check that is disabled meanwhile is dropped.
+/// Maximum duration of a run with the default timeout and retries, in seconds. If the check is disabled
+/// during the run, its result is dropped.
 const IN_FLIGHT_S: i64 = 45;
-/// Runs that one comparison holds in memory, at 16 bytes each.
+/// Maximum number of runs that one comparison holds in memory, at 16 bytes each.
 const MAX_RUNS: usize = 20_000_000;
-/// Rows of one query.
+/// Number of rows per query.
 const PAGE: u32 = 2_000;
 
 statements! {
@@ -27,53 +29,56 @@ statements! {
     RECORDED = "SELECT COUNT(*) FROM trun_ledger WHERE writer=? AND incarnation=? AND number=?";
 }
 
-/// What was due and what is recorded in a span of slots. Times in Unix seconds.
+/// The runs that were due and those recorded in a range of slots. Times are in Unix seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct LedgerReport {
-    /// First second.
+    /// The start of the range, inclusive.
     pub from: i64,
-    /// End, exclusive.
+    /// The end of the range, exclusive.
     pub to: i64,
-    /// Runs that were due: `recorded` plus `missed`. Besides its slots, a check is due when it is created, enabled or forced.
+    /// The number of runs that were due: `recorded` plus `missed`. Besides its slots, a check is due when it
+    /// is created, enabled or forced.
     pub due: u64,
-    /// Executions recorded, forced ones too, each slot once.
+    /// The number of recorded runs, including forced ones. Each slot counts once.
     pub recorded: u64,
-    /// Due slots without a record.
+    /// The number of due slots without a recorded run.
     pub missed: u64,
-    /// Slots recorded more than once.
+    /// The number of slots that were recorded more than once.
     pub recorded_twice: u64,
-    /// Longest time between two records of a check (or an end of the span) with a missed slot between them.
+    /// The longest time between two recorded runs of a check (or an end of the range) with a missed slot in
+    /// between, in milliseconds.
     pub longest_gap_ms: i64,
-    /// Executions by node.
+    /// The number of runs by node.
     pub by_node: BTreeMap<String, u64>,
 }
 
-/// The executions of a ledger row (`packed`) as (module, slot); `None` when the bytes are torn or of another version.
+/// Decodes the `packed` column of a run history row into (module, slot) pairs. Returns `None` if the data is
+/// truncated or has an unknown version.
 #[must_use]
 pub fn unpack_runs(packed: &[u8]) -> Option<Vec<(ModuleId, i64)>> {
     pack::unpack(packed)
 }
 
 impl Store {
-    /// Whether this flush of a writer stands.
+    /// Returns whether this flush of the writer is committed.
     pub(crate) async fn is_recorded(&self, w: &crate::Writer, number: u64) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
-        let rows: i64 = run!(conn, "looking for a flush", |c| {
+        let rows: i64 = run!(conn, "checking whether a batch was committed", |c| {
             let query = sqlx::query_scalar(RECORDED).bind(&w.name).bind(w.incarnation).bind(number);
             Ok(query.fetch_one(&mut *c).await?)
         })?;
         Ok(rows > 0)
     }
 
-    /// Compares ledger and schedule over `[from, to)`. Slots younger than the longest time limit of a check may still be
-    /// on their way: let `to` be 30 s ago.
+    /// Compares the run history with the schedule over `[from, to)`. Runs for slots more recent than the
+    /// longest check timeout may still be in progress, so `to` should be at least 30 s in the past.
     pub async fn ledger_check(&self, from: i64, to: i64) -> Result<LedgerReport, StoreError> {
         let mut by_node = BTreeMap::new();
         let mut runs = Vec::new();
         let mut last = (String::new(), 0u64, 0u64);
         loop {
             let mut conn = self.acquire().await?;
-            let rows: Vec<(String, u64, u64, Vec<u8>)> = run!(conn, "reading the ledger", |c| {
+            let rows: Vec<(String, u64, u64, Vec<u8>)> = run!(conn, "reading the run history", |c| {
                 let query = sqlx::query_as(PAGE_OF_RUNS).bind(from).bind(to);
                 let query =
                     query.bind(&last.0).bind(&last.0).bind(last.1).bind(last.1).bind(last.2).bind(PAGE);
@@ -84,7 +89,8 @@ impl Store {
             for (writer, incarnation, number, packed) in rows {
                 let list = pack::unpack(&packed).ok_or_else(|| {
                     StoreError::Invalid(format!(
-                        "ledger row {writer} {incarnation} {number} cannot be read: it is damaged or of a newer program"
+                        "cannot read run history row {writer} {incarnation} {number}: it is corrupt or \
+                         was written by a newer version"
                     ))
                 })?;
                 let before = runs.len();
@@ -109,7 +115,8 @@ impl Store {
     }
 }
 
-/// Segments: (module, from, interval) by module and in order; a later one ends the one before.
+/// Compares runs with schedule segments. `segments` holds (module, start, interval), grouped by module and in
+/// order; each segment ends the previous one.
 fn compare(from: i64, to: i64, mut runs: Vec<(ModuleId, i64)>, segments: &[(u32, i64, u32)]) -> LedgerReport {
     let mut report = LedgerReport { from, to, ..LedgerReport::default() };
     runs.sort_unstable();
@@ -129,7 +136,8 @@ fn compare(from: i64, to: i64, mut runs: Vec<(ModuleId, i64)>, segments: &[(u32,
             if *interval == 0 {
                 continue;
             }
-            // A segment that ends within the span ends early, one that begins in it begins late.
+            // Apply the grace period: a segment that ends within the range ends early, and one that starts
+            // within it starts late.
             let until = match of_module.get(i + 1) {
                 None => to,
                 Some((_, stop, 0)) => {
@@ -146,7 +154,7 @@ fn compare(from: i64, to: i64, mut runs: Vec<(ModuleId, i64)>, segments: &[(u32,
     report
 }
 
-/// Counts the slots of one segment, `[begin, until)`, that lie between recorded runs.
+/// Counts the missed slots of one segment, `[begin, until)`: those that fall between recorded runs.
 fn count_missed(
     module: ModuleId,
     interval: u32,
@@ -206,15 +214,15 @@ mod tests {
             (bad.due, bad.recorded, bad.missed, bad.recorded_twice, bad.longest_gap_ms),
             (100, 98, 2, 1, 30_000)
         );
-        // Stopped in the middle: nothing is demanded from there on, nor right before.
+        // Disabled halfway: no runs are expected from then on, or immediately before.
         let stopped = compare(1001, to, all[..50].to_vec(), &[(id, 900, 10), (id, slots[49] + 1, 0)]);
         assert_eq!((stopped.due, stopped.missed), (50, 0));
-        // Disabled while a slow run was in progress, then enabled: the overdue slot runs at once.
+        // Disabled while a slow run was in progress, then enabled: the overdue slot runs immediately.
         let paused: Vec<_> = [&all[..49], &all[59..]].concat();
         let segments = [(id, 900, 10), (id, slots[49] + 9, 0), (id, slots[59] + 2, 10)];
         let paused = compare(1001, to, paused, &segments);
         assert_eq!((paused.due, paused.recorded, paused.missed), (90, 90, 0));
-        // The work does not depend on the length of the range.
+        // The cost does not depend on the length of the range.
         assert_eq!(compare(1001, to + 10_000_000_000_000, all, &[(id, 900, 10)]).missed, 1_000_000_000_000);
         assert_eq!(compare(1001, to, Vec::new(), &[(id, 900, 0)]).due, 0);
     }

@@ -1,13 +1,15 @@
-//! The only SQL of the product: connections that follow the database endpoint, fenced batches, loading, reading,
-//! the run ledger, migrations.
+//! All of the product's SQL: a connection pool that follows the database endpoint, fenced batches, loading,
+//! queries, the run history and migrations.
 //!
-//! Every write transaction begins with its writer's row in `cluster_fence` ([`Writer`]); without that row nothing is
-//! written. Right before its COMMIT the lease is asked once more ([`Gate`]). Tables are locked in one order
-//! (`tmodule_state`, `tagent_contact`, `tagent_count`, `tagent`, `tagent_module`), rows in key order, so that writers
-//! that share agents do not deadlock; should the server still break a tie, the whole transaction is repeated.
+//! Every write transaction starts by checking its writer's row in `cluster_fence` ([`Writer`]); without that
+//! row, nothing is written. The lease is checked again immediately before COMMIT ([`LeaseCheck`]). Tables are
+//! locked in a fixed order (`tmodule_state`, `tagent_contact`, `tagent_count`, `tagent`, `tagent_module`) and
+//! rows in key order, so that writers that share agents do not deadlock. If a lock conflict still occurs, the
+//! whole transaction is retried.
 //!
-//! Texts longer than their column are cut, numbers beyond what a column holds are held at its end: one bad value must
-//! not take a batch of a thousand with it. Names are identities and are refused instead.
+//! Text that is too long for its column is truncated, and numbers out of a column's range are clamped, so
+//! that one bad value cannot fail a batch of a thousand. Names are identifiers, so an invalid name is
+//! rejected instead.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -96,42 +98,42 @@ pub use zone::{local_offset_s, zone};
 
 use elpis_monitor::{Agent, AgentInfo, AgentOwn, Module, ModuleState};
 
-/// Which server runs a module (`tagent_module.id_module`, `tagent_contact.server_type`).
+/// The type of server that runs a module (`tagent_module.id_module`, `tagent_contact.server_type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum ServerKind {
-    /// Data server: values that agents send.
+    /// The data server, for values that agents report.
     Data = 1,
-    /// Network server: network checks.
+    /// The network server, for network checks.
     Network = 2,
 }
 
 impl ServerKind {
-    /// Number as stored.
+    /// Returns the stored number.
     pub fn number(self) -> u8 {
         self as u8
     }
-    /// Who runs this module.
+    /// Returns the type of server that runs this module.
     pub fn of(module: &Module) -> ServerKind {
         if module.is_check() { ServerKind::Network } else { ServerKind::Data }
     }
 }
 
-/// An agent with all that its owner works from.
+/// An agent with all the data that the owner of its shard needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LoadedAgent {
     /// The agent.
     pub agent: Agent,
-    /// Its modules, by id, with state as after the last committed sample.
+    /// The modules, sorted by id, each with its state after the last committed sample.
     pub modules: Vec<(Module, ModuleState)>,
-    /// When each of them was last heard of.
+    /// The times and values of each module's last sample.
     pub seen: Seen,
-    /// Place that the next new module gets.
+    /// The position that the next new module gets.
     pub next_position: u16,
-    /// What its files say.
+    /// The information that the agent has reported.
     pub info: AgentInfo,
-    /// What operators say of it.
+    /// The settings that operators have made for the agent.
     pub own: AgentOwn,
-    /// What alerts have seen of its modules.
+    /// The stored alert states of the agent's modules.
     pub alerts: elpis_monitor::alert::StoredAlerts,
 }

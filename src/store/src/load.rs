@@ -1,4 +1,5 @@
-//! What an owner of shards works from. Read on the primary, after the fence.
+//! Loads the data that the owner of a shard needs. It is read from the primary, after the previous owner has
+//! been fenced.
 
 use crate::columns::{self, Reader, agent_columns, module_columns, state_columns};
 use crate::pool::run;
@@ -10,7 +11,8 @@ use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Row};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// Keys of one query; shorter lists are filled up by repeating the last one, so that few texts are prepared.
+/// Number of keys per query. Shorter lists are padded by repeating the last key, so that only a few distinct
+/// statements are prepared.
 pub(crate) const KEYS: usize = 256;
 
 const AGENTS: &str = concat!("SELECT ", agent_columns!(), " FROM tagent a WHERE ");
@@ -27,19 +29,20 @@ const MODULES: &str = concat!(
      WHERE m.id_module IN (1, 2) AND m.delete_pending=0 AND "
 );
 const KNOWN: &str = "SELECT report_key, utimestamp FROM treport_done WHERE report_key IN (";
-/// Samples that stand under these seconds of modules. Written out as alternatives: each is a range of the key.
+/// Finds the stored samples for given (module, second) pairs. The pairs are joined with OR, so that each is a
+/// range scan of the key.
 const STANDING: [&str; 2] = [
     "SELECT id_agent_module, utimestamp, MAX(n) FROM tagent_data WHERE ",
     "SELECT id_agent_module, utimestamp, MAX(n) FROM tagent_data_string WHERE ",
 ];
-/// Seconds of modules asked for at once.
+/// Number of (module, second) pairs per query.
 const SECONDS: usize = 64;
 pub(crate) const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token IN ('unknown_interval', 'unknown_events', \
     'async_recovery', 'event_auto_validation', 'dataserver_lifo', 'graph_precision', 'text_going_down_normal', \
     'text_going_up_critical', 'text_going_up_warning', 'text_going_down_warning', 'text_going_unknown', 'timezone', 'special_days', \
     'values_in_agent_rows', 'max_modules_per_agent', 'max_new_agents_per_hour')";
 
-/// The texts of this file, for the tests that prepare them.
+/// Returns this file's SQL texts, for the tests that prepare them.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts() -> Vec<String> {
     let mut texts = vec![SETTINGS.to_owned()];
@@ -49,7 +52,7 @@ pub(crate) fn texts() -> Vec<String> {
     texts
 }
 
-/// Those that only agents' files need.
+/// Returns the SQL texts that are needed only for agent reports.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts_of_files() -> Vec<String> {
     let mut texts = vec![list(KNOWN, "", 32)];
@@ -71,14 +74,14 @@ fn standing(head: &str) -> String {
 }
 
 impl Store {
-    /// All agents of these shards with their modules; one query a table for 256 shards. Disabled ones are there, and say
-    /// so.
+    /// Loads all agents of these shards with their modules, using one query per table for every 256 shards.
+    /// Disabled agents and modules are included and marked as disabled.
     pub async fn load_shards(&self, shards: &[u16]) -> Result<Vec<LoadedAgent>, StoreError> {
         let keys: Vec<u32> = shards.iter().map(|s| u32::from(*s)).collect();
         self.load("a.shard", &keys).await
     }
 
-    /// These agents; one that is not in the answer is gone.
+    /// Loads these agents. An agent that is missing from the result has been deleted.
     pub async fn load_agents(&self, ids: &[AgentId]) -> Result<Vec<LoadedAgent>, StoreError> {
         let keys: Vec<u32> = ids.iter().map(|id| id.0).collect();
         self.load("a.id_agent", &keys).await
@@ -96,12 +99,12 @@ impl Store {
         Ok(loaded)
     }
 
-    /// Which of these reports are recorded.
+    /// Returns those of the report keys that are already recorded.
     pub async fn known_reports(&self, keys: &[[u8; 32]]) -> Result<HashSet<[u8; 32]>, StoreError> {
         Ok(self.reports_known_since(keys).await?.into_keys().collect())
     }
 
-    /// The same with the times (Unix seconds) under which they are recorded.
+    /// Like [`Store::recorded_reports`], with the time (Unix seconds) recorded for each key.
     pub async fn reports_known_since(&self, keys: &[[u8; 32]]) -> Result<HashMap<[u8; 32], i64>, StoreError> {
         let mut known = HashMap::new();
         if keys.is_empty() {
@@ -110,7 +113,7 @@ impl Store {
         let mut conn = self.acquire().await?;
         for chunk in keys.chunks(KEYS) {
             let padded = chunk.len().next_power_of_two();
-            let rows: Vec<(Vec<u8>, i64)> = run!(conn, "reading known reports", |c| {
+            let rows: Vec<(Vec<u8>, i64)> = run!(conn, "reading recorded reports", |c| {
                 let mut query = sqlx::query_as(AssertSqlSafe(list(KNOWN, "", padded)));
                 for key in fill(chunk, padded) {
                     query = query.bind(key.as_slice());
@@ -123,7 +126,8 @@ impl Store {
         Ok(known)
     }
 
-    /// The ordinal that comes next in these seconds (Unix) of modules; one without a sample is not in the answer.
+    /// Returns the next free ordinal for each pair of module and Unix second. Pairs without a stored sample
+    /// are omitted.
     pub async fn next_ordinals(
         &self,
         seconds: &[(ModuleId, i64)],
@@ -149,7 +153,8 @@ impl Store {
         Ok(next)
     }
 
-    /// Cluster-wide settings of the rules; what `tconfig` does not name, or names badly, is as by default.
+    /// Returns the cluster-wide monitoring settings. Missing or invalid values in `tconfig` fall back to
+    /// their defaults.
     pub async fn settings(&self) -> Result<Settings, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, String)> =
@@ -159,7 +164,7 @@ impl Store {
     }
 }
 
-/// The keys, and the last one again until there are `n`.
+/// Yields the keys, padded to `n` by repeating the last one.
 pub(crate) fn fill<T>(keys: &[T], n: usize) -> impl Iterator<Item = &T> {
     keys.iter().chain(keys.last().into_iter().cycle()).take(n)
 }
@@ -210,12 +215,12 @@ async fn load_chunk(
     for key in fill(keys, KEYS) {
         query = query.bind(*key);
     }
-    // One at a time: a row as the driver keeps it is larger than the module.
+    // Stream the rows, because a row in the driver's representation is larger than the module.
     let mut rows = query.fetch(&mut *c);
     while let Some(row) = rows.try_next().await? {
         let mut reader = Reader::new(&row);
         let module = columns::module(&mut reader)?;
-        // An agent that came between the queries is told as a change.
+        // An agent that was created between the queries is picked up through the change feed.
         if let Some(agent) = agents.get_mut(&module.agent) {
             let (kind, position) = (ServerKind::of(&module), module.position);
             let (seen, stored) = (agent.seen.get(kind, position), agent.seen.stored(kind, position));
@@ -242,7 +247,7 @@ pub(crate) fn settings(rows: Vec<(String, String)>) -> Settings {
     };
     Settings {
         timezone: text("timezone", ""),
-        // Whoever typed it was told of what is odd.
+        // The value was validated when it was entered, so errors are not reported here.
         calendar: calendar(&text("special_days", "")).unwrap_or_default(),
         unknown_interval: number("unknown_interval").filter(|n| *n > 0).unwrap_or(defaults.unknown_interval),
         unknown_events: flag("unknown_events", defaults.unknown_events),

@@ -1,4 +1,4 @@
-//! The schema and how it gets there.
+//! Schema migrations.
 
 use crate::error::{NO_DATABASE, number};
 use crate::{Endpoint, StoreError};
@@ -6,13 +6,14 @@ use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, SqlSafeStr};
 
-/// What a database goes through.
+/// The migration plan of a database.
 struct Schema {
-    /// (number, what it brings, SQL). A number that was released is never changed again.
+    /// The migrations as (version, description, SQL). A released migration is never changed.
     migrations: &'static [(i64, &'static str, &'static str)],
-    /// Statements of this one and of later ones may run again.
+    /// The first version whose statements are idempotent. So are those of all later versions.
     repeatable_since: i64,
-    /// The months of samples are made by the clock; else as the main database has them.
+    /// Whether the monthly sample partitions are created by the clock. Otherwise they mirror those of the
+    /// main database.
     months: bool,
 }
 
@@ -39,29 +40,29 @@ const OF_HISTORY: &[(i64, &str, &str)] = &[
     (2, "events", include_str!("../../../migrations/history/0002_events.sql")),
 ];
 
-/// New databases thin out what graphs of the last 30 days do not show.
+/// Enables downsampling in new databases. It removes only detail that graphs of the last 30 days do not show.
 const THIN_OUT: &str =
     "INSERT IGNORE INTO tconfig (token, value) VALUES ('days_compact', '30'), ('step_compact', '1')";
 
-/// Seconds that a second migration waits for the first one.
+/// Seconds to wait for a concurrent migration to finish.
 const LOCK_WAIT_S: u32 = 60;
 
-/// What a migration did.
+/// The result of a migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Migrated {
-    /// Schema before; `None` = there was none.
+    /// The previous schema version; `None` if there was no schema.
     pub from: Option<i64>,
-    /// Schema now.
+    /// The current schema version.
     pub to: i64,
 }
 
-/// Brings the schema up to date: makes the database if it is missing, one at a time (an advisory lock), and refuses a
-/// database that a newer program has migrated.
+/// Migrates the schema to the latest version, creating the database if necessary. An advisory lock serializes
+/// concurrent migrations. Fails if a newer version of Elpis has migrated the database.
 pub async fn migrate(e: &Endpoint) -> Result<Migrated, StoreError> {
     bring(e, &MAIN).await
 }
 
-/// The same for a history database. What else it holds was looked at before.
+/// Like [`migrate`] for a history database. The caller must already have checked its existing contents.
 pub(crate) async fn migrate_history(e: &Endpoint) -> Result<Migrated, StoreError> {
     bring(e, &HISTORY).await
 }
@@ -71,7 +72,7 @@ async fn bring(e: &Endpoint, schema: &Schema) -> Result<Migrated, StoreError> {
     let mut conn = match e.options()?.connect().await {
         Err(error) if number(&error) == Some(NO_DATABASE) => {
             let mut conn = server.connect().await?;
-            // The name holds letters, digits, _ and - only.
+            // Safe to interpolate: the name contains only letters, digits, _ and -.
             let text = format!(
                 "CREATE DATABASE IF NOT EXISTS `{name}` CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_520_ci"
             );
@@ -89,11 +90,12 @@ async fn bring(e: &Endpoint, schema: &Schema) -> Result<Migrated, StoreError> {
         .await?;
     if got != Some(1) {
         return Err(StoreError::Migrate(format!(
-            "another migration has held its lock for {LOCK_WAIT_S} s; look what it is doing, then try again"
+            "another migration has held the lock for {LOCK_WAIT_S} s; check its progress, then try \
+             again"
         )));
     }
     let result = run(&mut conn, schema).await;
-    // The lock goes with the connection.
+    // Closing the connection releases the lock.
     let _ = conn.close().await;
     result
 }
@@ -105,7 +107,7 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema) -> Result<Migrated, St
     .fetch_one(&mut *conn)
     .await?;
     if exists > 0 {
-        // Left by a migration that was interrupted, in a file whose statements may run again.
+        // Remove the record of an interrupted migration, provided that its statements are idempotent.
         sqlx::query("DELETE FROM _sqlx_migrations WHERE success=0 AND version>=?")
             .bind(schema.repeatable_since)
             .execute(&mut *conn)
@@ -118,7 +120,8 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema) -> Result<Migrated, St
     let to = schema.migrations.last().map_or(0, |m| m.0);
     if let Some(newer) = from.filter(|from| *from > to) {
         return Err(StoreError::Migrate(format!(
-            "it has schema {newer}, this program knows up to {to}; start a program that is as new as the database"
+            "the database has schema version {newer}, but this version of Elpis supports only up to \
+             {to}; run a newer version"
         )));
     }
     let list = schema
@@ -134,12 +137,13 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema) -> Result<Migrated, St
     if !schema.months {
         return Ok(Migrated { from, to });
     }
-    // Months only divide the table: by the database's clock they are good enough here, and the purge looks after them.
+    // Partitions only divide the table, so the database's clock is accurate enough here. The purge job
+    // maintains them afterwards.
     let now: i64 =
         sqlx::query_scalar("SELECT CAST(UNIX_TIMESTAMP() AS SIGNED)").fetch_one(&mut *conn).await?;
     crate::purge::months_ahead(conn, now).await?;
     if from.is_none() {
-        // A database from before keeps its numbers as they are until somebody chooses otherwise.
+        // An existing database is not downsampled until an operator enables it.
         sqlx::query(THIN_OUT).execute(&mut *conn).await?;
     }
     Ok(Migrated { from, to })
@@ -150,8 +154,8 @@ mod tests {
     use super::*;
     use aws_lc_rs::digest::{SHA256, digest};
 
-    /// First bytes of the SHA-256 of each released file. A line is added with a new file; none is ever changed: a
-    /// database that has run a file refuses another one under its number.
+    /// The first bytes of the SHA-256 of each released migration file. Add a line for each new file, and
+    /// never change one: a database that has applied a file rejects a different file with the same version.
     const RELEASED: &[(i64, &str)] = &[
         (1, "0f7d95e052c7db29c083d973"),
         (2, "fa07f5dc3c151dbdbd92a0db"),
@@ -167,7 +171,7 @@ mod tests {
         (12, "de2251de596e425a15c64d38"),
     ];
 
-    /// The same for the history database.
+    /// Like `RELEASED`, for the history database.
     const RELEASED_HISTORY: &[(i64, &str)] =
         &[(1, "aee06993f00ccc39a8f8bdc1"), (2, "3bedabb0e4393d7dc007bced")];
 
@@ -181,7 +185,7 @@ mod tests {
                 list.iter().map(|(n, _, sql)| (*n, hex(digest(&SHA256, sql.as_bytes()).as_ref()))).collect();
             let released: Vec<(i64, String)> =
                 released.iter().map(|(n, sum)| (*n, (*sum).to_owned())).collect();
-            assert_eq!(now, released, "change the schema by a new file in migrations/{folder}");
+            assert_eq!(now, released, "released migrations must not change; add a new file to migrations/{folder} instead");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! What operators say of an agent beyond its row. The table came with schema 4; see [`crate::info`].
+//! Agent overrides: the settings that operators make beyond the agent's row. The table was added in schema 4;
+//! see [`crate::agent_info`] for how a missing table is handled.
 
 use crate::bulk::{Binder, Bulk};
 use crate::columns::Reader;
@@ -53,7 +54,7 @@ fn or_none(
     }
 }
 
-/// Of agents by shard or id.
+/// Loads the overrides of agents selected by shard or id.
 pub(crate) async fn load(
     c: &mut MySqlConnection,
     column: &'static str,
@@ -66,7 +67,7 @@ pub(crate) async fn load(
     or_none(query.fetch_all(&mut *c).await)
 }
 
-/// Of the agents in this JSON list.
+/// Loads the overrides of the agents in a JSON list of ids.
 pub(crate) async fn of(
     c: &mut MySqlConnection,
     ids: &str,
@@ -74,7 +75,7 @@ pub(crate) async fn of(
     or_none(sqlx::query(OF).bind(ids).fetch_all(&mut *c).await)
 }
 
-/// Writes what changed; the agents' rows are locked.
+/// Writes changed overrides. The caller must hold the locks on the agent rows.
 pub(crate) async fn write(c: &mut MySqlConnection, rows: &[(AgentId, AgentOwn)]) -> Result<(), StoreError> {
     let rows: Vec<(u32, String)> =
         rows.iter().map(|(agent, own)| (agent.0, serde_json::to_string(own).unwrap_or_default())).collect();
@@ -86,20 +87,20 @@ pub(crate) async fn write(c: &mut MySqlConnection, rows: &[(AgentId, AgentOwn)])
         if !is_older(&error) {
             return error.into();
         }
-        let why = "the cluster is being updated, and its database has no place for this yet; try again when all nodes \
-            have the new version";
+        let why = "this setting cannot be saved while the cluster is being updated; try again when all nodes run \
+         the new version";
         StoreError::Invalid(why.to_owned())
     })
 }
 
 impl Store {
-    /// What operators say of all agents.
+    /// Returns the overrides of all agents.
     pub async fn owns(&self) -> Result<HashMap<AgentId, AgentOwn>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading agents", |c| Ok(or_none(sqlx::query(ALL).fetch_all(&mut *c).await)?))
     }
 
-    /// What operators say of one agent.
+    /// Returns the overrides of one agent.
     pub async fn agent_own(&self, agent: AgentId) -> Result<AgentOwn, StoreError> {
         let mut conn = self.acquire().await?;
         let ids = format!("[{agent}]");

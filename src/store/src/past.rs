@@ -1,6 +1,7 @@
-//! The past of modules: everything that shows or counts stored samples reads them here (events: [`crate::happened`]). The four reads at the top of
-//! [`SampleReader`] are the only ones that know where samples lie: numbers in the main database, and old ones in the
-//! history database. They ask the main one first ([`crate::history`]).
+//! Module history: all code that displays or counts stored samples reads them here. For events, see
+//! [`crate::module_events`]. Only the first four read methods of [`SampleReader`] know where samples are
+//! stored: recent ones in the main database, archived ones in the history database. They query the main
+//! database first ([`crate::history`]).
 
 use crate::columns::Reader;
 use crate::history::{ANSWER, Found, Seam, TOTAL, old};
@@ -15,15 +16,15 @@ use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Most samples that are held at once.
+/// Maximum number of samples held in memory at once.
 const MOST: u32 = 100_000;
-/// Most bytes of text samples that are held at once.
+/// Maximum size of the text samples held in memory at once, in bytes.
 const MAX_TEXT_BYTES: usize = 64 << 20;
-/// Most samples that one graph is made of: one every 80 seconds for five years.
+/// Maximum number of samples aggregated into one graph: one every 80 seconds for five years.
 const MOST_FOLDED: u32 = 2_000_000;
-/// Seconds that a value holds at least, if none follows.
+/// Minimum number of seconds for which a value is carried forward if no other sample follows.
 const CARRIED_S: i64 = 86_400;
-/// Most state events that say when a module was unknown.
+/// Maximum number of state events read to determine when a module was unknown.
 const MOST_EVENTS: u32 = 10_000;
 
 statements! {
@@ -48,39 +49,39 @@ statements! {
     INTERVAL = "SELECT `interval` FROM tagent WHERE id_agent=?";
 }
 
-/// Reads stored samples of modules.
+/// A reader for the stored samples of modules.
 #[derive(Clone, Copy, Debug)]
 pub struct SampleReader<'a>(&'a Store);
 
-/// Stored samples of a module.
+/// The stored samples of a module in a time range.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Samples {
-    /// The last one before the span, of any age.
+    /// The last sample before the range, regardless of its age.
     pub before: Option<(i64, Value)>,
-    /// Those in the span, ascending.
+    /// The samples in the range, in ascending order.
     pub rows: Vec<(i64, Value)>,
-    /// The first one at or after the end.
+    /// The first sample at or after the end of the range.
     pub after: Option<(i64, Value)>,
-    /// There were more than asked for; the latest ones are missing.
+    /// Whether the limit was exceeded, so that the latest samples are missing.
     pub cut: bool,
-    /// The history database cannot be reached; the oldest ones are missing.
+    /// Whether the history database is unreachable, so that the oldest samples are missing.
     pub away: bool,
 }
 
-/// A module's past as a graph shows it.
+/// A module's history, aggregated for a graph.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Past {
-    /// Its values.
+    /// The aggregated values.
     pub graph: Graph,
-    /// When it was unknown, ascending, within the window.
+    /// The periods within the window in which the module was unknown, in ascending order.
     pub unknown: Vec<(i64, i64)>,
-    /// There were too many samples; the latest ones are missing.
+    /// Whether there were too many samples, so that the latest ones are missing.
     pub cut: bool,
-    /// The history database cannot be reached; the oldest ones are missing.
+    /// Whether the history database is unreachable, so that the oldest samples are missing.
     pub away: bool,
 }
 
-/// Time and ordinal of a sample, and its value.
+/// A sample as ((time, ordinal), value).
 type Stored = ((i64, u16), Value);
 type Rows<'c> = BoxStream<'c, Result<MySqlRow, sqlx::Error>>;
 
@@ -95,7 +96,8 @@ fn shown((key, value): Stored) -> (i64, Value) {
     (key.0, value)
 }
 
-/// Asks for the samples of a span, ascending, one more than `most`.
+/// Streams the samples of a time range in ascending order. Requests `max_rows` plus one, to detect
+/// truncation.
 fn span<'c>(
     c: &'c mut MySqlConnection,
     sql: &'static str,
@@ -106,7 +108,7 @@ fn span<'c>(
     sqlx::query(sql).bind(module.id.0).bind(from).bind(to).bind(most.saturating_add(1)).fetch(c)
 }
 
-/// The next row of an answer.
+/// Reads the next sample from a result stream.
 async fn next(rows: &mut Rows<'_>, text: bool) -> Result<Option<Stored>, sqlx::Error> {
     rows.try_next().await?.map(|row| stored(&row, text)).transpose()
 }
@@ -128,7 +130,7 @@ async fn all(
     if bytes > MAX_TEXT_BYTES {
         let (fit, mib) = (samples.len(), MAX_TEXT_BYTES >> 20);
         return Err(StoreError::Invalid(format!(
-            "these texts exceed {mib} MiB; request at most {fit} values"
+            "these text samples exceed {mib} MiB; request at most {fit} values"
         )));
     }
     Ok(samples)
@@ -146,7 +148,8 @@ impl SampleReader<'_> {
         self.0
     }
 
-    /// Gives the samples in `[from, to)` to `take`, ascending, one by one. Finds whether there were more than `most`.
+    /// Passes the samples in `[from, to)` to `visit` one at a time, in ascending order. Returns whether there
+    /// were more than `max_rows`.
     async fn each(
         &self,
         module: &Module,
@@ -163,7 +166,7 @@ impl SampleReader<'_> {
         };
         let seam = self.0.seam(text).await?;
         if from < seam.moved {
-            // Boxed, as all that few reads need: the others stay small.
+            // Boxed, like everything that only a few reads need, to keep the future small for all others.
             return Box::pin(self.each_of_both(module, sql, (from, to), most, &seam, take)).await;
         }
         let mut conn = self.0.acquire().await?;
@@ -186,13 +189,15 @@ impl SampleReader<'_> {
         })?;
         drop(conn);
         if from < self.0.seam(text).await?.moved {
-            // Some may have left in this moment: who asked asks again, and both are read.
+            // Some samples may just have been archived. The caller retries, and the retry reads both
+            // databases.
             return Err(StoreError::Moved);
         }
         Ok((cut, false))
     }
 
-    /// The same from both databases, joined by time and ordinal. Those that are in both count once.
+    /// Like [`Self::for_each_sample`], but merges both databases by time and ordinal. A sample that is in
+    /// both is visited once.
     async fn each_of_both(
         &self,
         module: &Module,
@@ -219,9 +224,10 @@ impl SampleReader<'_> {
                 if let (true, Some(rows)) = (old_is_next, &mut there) {
                     let late = |limit: Duration| StoreError::Timeout {
                         seconds: limit.as_secs(),
-                        doing: "reading old samples",
+                        doing: "reading archived samples",
                     };
-                    // A row that is there already passes any time-out.
+                    // `timeout` lets a buffered row through even after the deadline, so check the deadline
+                    // explicitly.
                     let answer = match until.saturating_duration_since(Instant::now()) {
                         Duration::ZERO => Err(late(TOTAL)),
                         left => match timeout(ANSWER.min(left), next(rows, text)).await {
@@ -271,7 +277,8 @@ impl SampleReader<'_> {
         Ok(found)
     }
 
-    /// Asks the main database and, unless that `knows` all by what it found and when the move is, the history database.
+    /// Queries the main database, and also the history database unless `is_complete` returns true for the
+    /// rows found and the archive boundary.
     async fn ask(
         &self,
         module: &Module,
@@ -299,12 +306,13 @@ impl SampleReader<'_> {
         Ok((both, false))
     }
 
-    /// The last one before a time. One that is older than `oldest` need not be found.
+    /// Finds the last sample before `at`. A sample older than `oldest` may be missed.
     async fn found_before(&self, module: &Module, at: i64, oldest: i64) -> Found<Option<(i64, Value)>> {
         let is_newer = |rows: &[Stored], moved| moved <= oldest || rows.iter().any(|row| row.0.0 >= moved);
         let (mut rows, mut away) = self.ask(module, [NUMBER_BEFORE, TEXT_BEFORE], &[at], is_newer).await?;
         if away && !module.module_type.is_async() {
-            // A module that sends regularly is silent after so long, whatever it said before.
+            // A module that reports regularly counts as having no data after this long, so older samples are
+            // irrelevant.
             let counts = CARRIED_S + 2 * i64::from(module.interval_s);
             away = at < self.0.seam(module.is_text()).await?.moved + counts;
         }
@@ -317,17 +325,17 @@ impl SampleReader<'_> {
         Ok((rows.into_iter().next().map(shown), away))
     }
 
-    /// The last sample before a time, of any age.
+    /// Returns the last sample before a time, regardless of its age.
     pub async fn before(&self, module: &Module, at: i64) -> Result<Option<(i64, Value)>, StoreError> {
         Ok(self.found_before(module, at, 0).await?.0)
     }
 
-    /// The first sample at or after a time.
+    /// Returns the first sample at or after a time.
     pub async fn after(&self, module: &Module, at: i64) -> Result<Option<(i64, Value)>, StoreError> {
         Ok(self.found_after(module, at).await?.0)
     }
 
-    /// Samples in `[from, to)`, the newest first, at most `most`.
+    /// Returns up to `max_rows` samples in `[from, to)`, newest first.
     pub async fn newest(
         &self,
         module: &Module,
@@ -337,7 +345,8 @@ impl SampleReader<'_> {
         Ok(self.newest_known(module, span, most).await?.0)
     }
 
-    /// The same, and whether older ones may be missing: the history database cannot be reached.
+    /// Like [`Self::newest`], and also returns whether older samples may be missing because the history
+    /// database is unreachable.
     pub async fn newest_known(
         &self,
         module: &Module,
@@ -355,7 +364,8 @@ impl SampleReader<'_> {
         Ok((rows.into_iter().map(shown).collect(), away))
     }
 
-    /// Samples in `[from, to)`, at most `most`, with the one before and the one at or after the end.
+    /// Returns up to `max_rows` samples in `[from, to)`, plus the last one before the range and the first one
+    /// at or after its end.
     pub async fn samples(
         &self,
         module: &Module,
@@ -376,7 +386,8 @@ impl SampleReader<'_> {
         Ok(Samples { before: before.0, rows, after: after.0, cut, away: away || before.1 || after.1 })
     }
 
-    /// A module's past in as many parts as the window has. However long it is, samples are never held together.
+    /// Aggregates a module's history into the buckets of `window`. The samples are streamed, so they are
+    /// never all in memory, however long the window is.
     pub async fn past(&self, module: &Module, window: Window) -> Result<Past, StoreError> {
         let span = window.span();
         let (events, no_events) = self.0.states_in(module.id, span, MOST_EVENTS).await?;
@@ -404,7 +415,7 @@ impl SampleReader<'_> {
         Ok(Past { graph, unknown, cut, away: away || before.1 || after.1 || no_events })
     }
 
-    /// Interval in seconds of a module of which a sample is stored at least once a day.
+    /// Returns the module's interval in seconds if it stores a sample at least once a day.
     async fn regular(&self, module: &Module) -> Result<Option<i64>, StoreError> {
         if !module.is_synchronous() || !module.cron.is_empty() || !module.history_data {
             return Ok(None);
@@ -422,12 +433,12 @@ impl SampleReader<'_> {
 }
 
 impl Store {
-    /// Reads stored samples.
+    /// Returns a reader for stored samples.
     pub fn past(&self) -> SampleReader<'_> {
         SampleReader(self)
     }
 
-    /// Stored samples of a module in `[from, to)`, the newest first.
+    /// Returns a module's stored samples in `[from, to)`, newest first.
     pub async fn history(
         &self,
         module: &Module,
@@ -438,7 +449,8 @@ impl Store {
         self.past().newest(module, (from, to), limit).await
     }
 
-    /// Stored samples of a module in `[from, to)`, at most `max`, with the one before and the one at or after the end.
+    /// Returns up to `max` stored samples of a module in `[from, to)`, plus the last one before the range and
+    /// the first one at or after its end.
     pub async fn samples(
         &self,
         module: &Module,

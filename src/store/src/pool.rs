@@ -1,4 +1,5 @@
-//! Connections: a pool that belongs to one database epoch, time limits, and what becomes of a connection after a failure.
+//! The connection pool: one pool per database epoch, timeouts, and the handling of connections after a
+//! failure.
 
 use crate::error::{self, NO_VARIABLE};
 use crate::{Endpoint, StoreError};
@@ -12,12 +13,13 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
-/// Session of this node when its lease is valid right now, else `None`. Asked right before each COMMIT.
+/// A callback that returns this node's session if its lease is currently valid, and otherwise `None`. Called
+/// immediately before each COMMIT.
 pub type Gate = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
-/// Longest wait for one unit of work on a connection.
+/// Timeout for one unit of work on a connection.
 pub(crate) const WORK_LIMIT: Duration = Duration::from_secs(10);
-/// Longest wait for a connection.
+/// Timeout for acquiring a connection.
 const ACQUIRE_LIMIT: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
@@ -25,7 +27,7 @@ tokio::task_local! {
     static CANCEL_ON_DROP: ();
 }
 
-/// The database as this process uses it. Clones share everything.
+/// This process's handle to the database. Clones share the pool and all state.
 #[derive(Clone)]
 pub struct Store(pub(crate) Arc<Inner>);
 
@@ -35,7 +37,8 @@ pub(crate) struct Inner {
     max_connections: u32,
     pub(crate) gate: Gate,
     pub(crate) ledger: AtomicBool,
-    /// All programs that read this database know values in agents' rows, and so does its schema.
+    /// Whether values packed into the agents' contact rows are supported: by all versions that read this
+    /// database, and by its schema.
     values_known: [AtomicBool; 2],
     pub(crate) missed: crate::info::Missed,
     pub(crate) history: crate::history::Side,
@@ -47,20 +50,20 @@ impl std::fmt::Debug for Store {
     }
 }
 
-/// A connection in use. Dropped while work is running (a cancelled future), it is closed and not used again: the next
-/// user would read the answer meant for the last one.
+/// A connection in use. If it is dropped during work (a cancelled future), it is closed rather than reused,
+/// because the next user would read the response meant for the previous one.
 pub(crate) struct Conn {
     conn: Option<PoolConnection<MySql>>,
     epoch: watch::Receiver<u64>,
     busy: bool,
-    /// One of few places; free again when the connection is.
+    /// A permit from a concurrency limit, released together with the connection.
     pub(crate) place: Option<OwnedSemaphorePermit>,
-    /// The pool and the server's id of this connection, if an abandoned query is to be cancelled.
+    /// The pool and the server's id for this connection, if an abandoned query should be cancelled.
     cancel: Option<(MySqlPool, u64)>,
 }
 
 impl Store {
-    /// Opens the pool with one connection, so that a wrong address or account is said at once.
+    /// Opens the pool and one connection, so that a wrong address or account is reported immediately.
     pub async fn connect(e: &Endpoint, max_connections: u32, gate: Gate) -> Result<Store, StoreError> {
         let pool = open(e, max_connections)?;
         let inner = Inner {
@@ -78,8 +81,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Follows the database to another epoch: work that runs ends now (its outcome may be unknown), all connections are
-    /// closed, new ones go to the new address. An epoch that is not newer changes nothing.
+    /// Switches to the endpoint of a new epoch. Running work is aborted (its outcome may be unknown), all
+    /// connections are closed, and new ones use the new address. Does nothing unless the epoch is newer.
     pub async fn switch(&self, e: &Endpoint) -> Result<(), StoreError> {
         let pool = open(e, self.0.max_connections)?;
         let old = {
@@ -91,38 +94,41 @@ impl Store {
             std::mem::replace(&mut *held, pool)
         };
         self.schema_knows_values(false);
-        // Ends by itself: each connection in use sees the new epoch and is dropped. A farewell that hangs is left.
+        // Closing completes on its own, because each connection in use sees the new epoch and is dropped. A
+        // disconnect that hangs is abandoned.
         let _ = tokio::time::timeout(Duration::from_secs(1), old.close()).await;
         self.ping().await
     }
 
-    /// Asks the server for an answer.
+    /// Checks that the server responds.
     pub async fn ping(&self) -> Result<(), StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "asking for a sign of life", |c| {
+        run!(conn, "testing the connection", |c| {
             c.execute("SELECT 1").await?;
             Ok(())
         })
     }
 
-    /// The socket by which the database is reached, if it is one.
+    /// Returns the path of the database's Unix socket, if it is reached through one.
     pub(crate) fn socket(&self) -> Option<PathBuf> {
         let pool = self.0.pool.read().unwrap_or_else(PoisonError::into_inner);
         pool.connect_options().get_socket().cloned()
     }
 
-    /// Epoch of the endpoint in use.
+    /// Returns the epoch of the current endpoint.
     pub fn epoch(&self) -> u64 {
         *self.0.epoch.borrow()
     }
 
-    /// Switches the packed list of executions in the run ledger on or off (counts and changes are always kept).
+    /// Enables or disables the packed list of executions in the run history. Counts and changes are always
+    /// stored.
     pub fn set_ledger(&self, on: bool) {
         self.0.ledger.store(on, Ordering::Relaxed);
     }
 
-    /// Whether every program that reads this database finds values in the agents' rows. Until then, and until the schema's
-    /// view does, each changed value is written into a row of its own.
+    /// Sets whether every version that reads this database supports values packed into the agents' contact
+    /// rows. Until they do and the schema's view does too, each changed value is written to the module's own
+    /// state row.
     pub fn set_values_known(&self, known: bool) {
         self.0.values_known[0].store(known, Ordering::Relaxed);
     }
@@ -155,8 +161,9 @@ impl Store {
         Ok(conn)
     }
 
-    /// Runs reads whose queries the server stops too when they are dropped or time out. Otherwise it only notices the closed
-    /// connection once it has a result. Not for writes: cancelling a commit would end its wait for a replica.
+    /// Runs reads so that the server also cancels their queries when they are dropped or time out. Otherwise
+    /// the server only notices the closed connection once it has a result. Not for writes: cancelling a
+    /// commit would end its wait for a replica.
     pub fn cancel_queries_on_drop<F: Future>(reads: F) -> impl Future<Output = F::Output> {
         CANCEL_ON_DROP.scope((), reads)
     }
@@ -178,12 +185,12 @@ impl Conn {
                 tokio::time::timeout(WORK_LIMIT, pool.execute(AssertSqlSafe(format!("KILL QUERY {id}"))))
                     .await;
             if let Ok(Err(error)) = killed {
-                tracing::debug!(%error, "an abandoned query was not cancelled; it has usually ended already");
+                tracing::debug!(%error, "could not cancel an abandoned query; it has probably finished already");
             }
         });
     }
 
-    /// The connection and what limits work on it.
+    /// Marks the connection as busy, and returns it with the epoch receiver that aborts its work.
     pub(crate) fn parts(&mut self) -> Result<(&mut MySqlConnection, &mut watch::Receiver<u64>), StoreError> {
         match self.conn.as_mut() {
             Some(conn) => {
@@ -194,7 +201,7 @@ impl Conn {
         }
     }
 
-    /// Work has ended. After an error of the connection it is closed.
+    /// Marks the work as finished. Closes the connection after a connection error.
     pub(crate) fn done<T>(&mut self, result: Result<T, StoreError>) -> Result<T, StoreError> {
         self.busy = false;
         if matches!(result, Err(StoreError::Timeout { .. })) {
@@ -206,7 +213,7 @@ impl Conn {
         result
     }
 
-    /// Closes the connection; the server rolls back what it had open.
+    /// Closes the connection. The server rolls back any open transaction.
     pub(crate) fn discard(&mut self) {
         if let Some(conn) = self.conn.take() {
             drop(conn.detach());
@@ -214,7 +221,7 @@ impl Conn {
     }
 }
 
-/// Work within the time limit and the epoch.
+/// Runs work until it finishes, times out or the epoch changes.
 pub(crate) async fn limit<T>(
     epoch: &mut watch::Receiver<u64>,
     doing: &'static str,
@@ -227,8 +234,9 @@ pub(crate) async fn limit<T>(
     }
 }
 
-/// `run!(conn, "doing what", |c| work)`: work on a [`Conn`] as a block with `?`. Macros and no closures here: futures of
-/// closures that borrow are not `Send` in a way the compiler can see.
+/// `run!(conn, "activity", |c| work)` runs a block that may use `?` on a [`Conn`]. This is a macro rather
+/// than a function that takes a closure, because the compiler cannot prove that the futures of borrowing
+/// closures are `Send`.
 macro_rules! run {
     ($conn:expr, $doing:expr, |$c:ident| $body:expr) => {
         match $conn.parts() {
@@ -265,12 +273,13 @@ fn open(e: &Endpoint, max_connections: u32) -> Result<MySqlPool, StoreError> {
     Ok(pool)
 }
 
-/// Session settings of a writer: a transaction that its client left open must not stand in a takeover's way for long.
+/// Applies a writer's session settings. A transaction that its client left open must not block a takeover for
+/// long.
 async fn set_up(conn: &mut MySqlConnection) -> Result<(), sqlx::Error> {
     conn.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await?;
     conn.execute("SET SESSION innodb_lock_wait_timeout=2").await?;
     match conn.execute("SET SESSION idle_transaction_timeout=1").await {
-        // MySQL does not know it.
+        // MySQL does not have this variable.
         Err(error) if error::number(&error) == Some(NO_VARIABLE) => Ok(()),
         other => other.map(|_| ()),
     }

@@ -1,4 +1,4 @@
-//! What grows is cut, in small deletes that a takeover can wait for.
+//! Deletes expired data from growing tables, in transactions small enough for a takeover to wait for.
 
 use crate::batch::fenced;
 use crate::pool::run;
@@ -12,17 +12,17 @@ pub(crate) mod ordered;
 pub(crate) use months::LIST as MONTHS;
 pub(crate) use months::ahead as months_ahead;
 
-/// Rows of one delete.
+/// Maximum number of rows per DELETE.
 const BLOCK: u32 = 1000;
-/// Deletes of one kind in one call; what is left waits for the next one.
+/// Maximum number of DELETEs of one kind per call. The remaining rows wait for the next call.
 const ROUNDS: u32 = 500;
-/// Days that keys of reports, ledger and changes are kept.
+/// Retention of report keys, the run history and change records, in days.
 const KEEP_DAYS: u32 = 7;
-/// Days that sent messages are kept.
+/// Retention of sent notifications, in days.
 const MESSAGE_DAYS: u32 = 90;
-/// Days that the audit is kept.
+/// Retention of the audit log, in days.
 const AUDIT_DAYS: u32 = 400;
-/// Tables of later schemas: while a cluster is updated, its master may not have made them yet.
+/// Tables added by later schema versions. During a rolling update, the master may not have created them yet.
 const LATER: [&str; 8] = [
     "tagent_info",
     "tagent_own",
@@ -34,7 +34,8 @@ const LATER: [&str; 8] = [
     "tproblem",
 ];
 const DAY: i64 = 86_400;
-/// Seconds after a deletion at which its agent's counters are counted anew: owners have followed by then.
+/// Seconds after a deletion before the agent's counters are recomputed. By then, shard owners have applied
+/// the change.
 const SETTLED_S: i64 = 60;
 
 statements! {
@@ -61,7 +62,7 @@ statements! {
         FROM tagent_info i LEFT JOIN tagent a ON a.id_agent=i.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
     OWNS = "DELETE FROM tagent_own WHERE id_agent IN (SELECT id FROM (SELECT o.id_agent AS id \
         FROM tagent_own o LEFT JOIN tagent a ON a.id_agent=o.id_agent WHERE a.id_agent IS NULL LIMIT ?) gone)";
-    /// The triggers of open alerts stay: they decide which channels get the resolve.
+    /// Trigger notifications of open alerts are kept, because they determine which channels get the resolve.
     MESSAGES = "DELETE FROM tmessage WHERE queued_ms<?*1000 AND state IN ('sent', 'failed', 'held', 'dropped') \
         AND NOT EXISTS (SELECT 1 FROM talert_template_modules w WHERE w.id_agent_module=tmessage.id_agent_module \
         AND w.id_alert_template=tmessage.id_alert_template AND w.begin=tmessage.reference AND w.internal_counter>0) \
@@ -70,7 +71,7 @@ statements! {
         (SELECT d.id_agent_module AS m, d.id_alert_template AS t FROM talert_state d LEFT JOIN talert_template_modules w \
         ON w.id_agent_module=d.id_agent_module AND w.id_alert_template=d.id_alert_template \
         WHERE w.id_agent_module IS NULL LIMIT ?) gone)";
-    /// Open alerts stay until the outbox has resolved them.
+    /// Open alerts are kept until the outbox has resolved them.
     WATCHES = "DELETE FROM talert_template_modules WHERE internal_counter=0 AND id_agent_module IN (SELECT id FROM (SELECT w.id_agent_module AS id \
         FROM talert_template_modules w LEFT JOIN tagent_module m ON m.id_agent_module=w.id_agent_module \
         WHERE w.internal_counter=0 AND m.id_agent_module IS NULL LIMIT ?) gone)";
@@ -95,27 +96,27 @@ statements! {
     CERTAIN = "UPDATE tagent SET update_module_count=0 WHERE id_agent=? AND update_module_count=?";
 }
 
-/// What a purge removed.
+/// The result of a purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Purged {
-    /// Rows by table.
+    /// The number of deleted rows, by table.
     pub rows: HashMap<&'static str, u64>,
-    /// Months of samples dropped whole.
+    /// The number of monthly sample partitions that were dropped.
     pub months: u32,
-    /// Agents whose counters were counted anew.
+    /// The number of agents whose counters were recomputed.
     pub recounted: u32,
-    /// More is left for the next call.
+    /// Whether work remains for the next call.
     pub more: bool,
-    /// What the retention hold kept from being deleted, and how to end the hold.
+    /// A notice that describes what the retention hold protected from deletion, and how to end the hold.
     pub hold_notice: Option<String>,
 }
 
 impl Store {
-    /// Removes what operators ordered, what is older than its keep time ([`crate::KeepDays`]), what deletions left behind, and
-    /// makes the months ahead. `now` = server clock.
+    /// Executes pending manual purges, deletes data past its retention ([`crate::Retention`]) and orphaned
+    /// rows, and creates the upcoming monthly partitions. `now` is the server time.
     pub async fn purge(&self, w: &Writer, now: i64) -> Result<Purged, CommitError> {
         let keep = self.keep_days().await.map_err(CommitError::NotDone)?;
-        // What the history database has to get first leaves by its own job.
+        // Data that must be archived first is deleted by the `history` job instead.
         let history = self.history_settings().await.map_err(CommitError::NotDone)?;
         let [numbers_start, texts_start, events_start] = history.retention_starts();
         // Releases before the retention hold stopped archiving without recording one.
@@ -165,16 +166,16 @@ impl Store {
         }
         purged.recounted = self.recount(w, now).await?;
         let expired = expired(numbers_start, keep.samples);
-        // Under the fence like everything: dropping a month cannot be taken back.
-        let months = fenced!(self, w, "looking at months", |c| Ok(months::list(c).await?))?;
+        // List the partitions under the fence, like any write, because dropping one cannot be undone.
+        let months = fenced!(self, w, "listing partitions", |c| Ok(months::list(c).await?))?;
         let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
-        purged.months = run!(conn, "keeping months", |c| months::keep(c, &months, now, expired.as_ref())
+        purged.months = run!(conn, "maintaining partitions", |c| months::keep(c, &months, now, expired.as_ref())
             .await)
         .map_err(CommitError::NotDone)?;
         Ok(purged)
     }
 
-    /// Deletes in small steps; `false` = some are left for the next call.
+    /// Deletes rows in small batches. Returns `false` if rows remain for the next call.
     async fn delete(
         &self,
         w: &Writer,
@@ -200,17 +201,17 @@ impl Store {
         Ok(false)
     }
 
-    /// Exact counters for agents of which something was deleted. With the counters' row locked, a writer's states are
-    /// either committed with their difference, or both come later.
+    /// Recomputes the counters of agents from which something was deleted. While the counter row is locked, a
+    /// writer's states and counter deltas are either both committed already or both committed later.
     async fn recount(&self, w: &Writer, now: i64) -> Result<u32, CommitError> {
         let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
-        let doubtful: Vec<(u32, i64)> = run!(conn, "looking for doubtful counters", |c| {
+        let doubtful: Vec<(u32, i64)> = run!(conn, "finding stale counters", |c| {
             Ok(sqlx::query_as(DOUBTFUL).bind(now - SETTLED_S).bind(BLOCK).fetch_all(&mut *c).await?)
         })
         .map_err(CommitError::NotDone)?;
         drop(conn);
         for (agent, since) in &doubtful {
-            fenced!(self, w, "counting anew", |c| {
+            fenced!(self, w, "recomputing counters", |c| {
                 sqlx::query(COUNT_LOCK).bind(agent).fetch_optional(&mut *c).await?;
                 sqlx::query(RECOUNT).bind(agent).bind(agent).execute(&mut *c).await?;
                 sqlx::query(CERTAIN).bind(agent).bind(since).execute(&mut *c).await?;

@@ -1,4 +1,4 @@
-//! Reading for pages, API and command line.
+//! Queries for the console pages, the API and the CLI.
 
 use crate::columns::{self, Reader, agent_columns, module_columns, state_columns};
 use crate::pool::run;
@@ -8,7 +8,7 @@ use elpis_monitor::{Agent, AgentId, Counts, GroupId, Module, ModuleId, ModuleSta
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap};
 
-/// Most rows of one answer.
+/// Maximum number of rows that one query returns.
 const MOST: u32 = 100_000;
 
 macro_rules! shown_agent {
@@ -32,7 +32,7 @@ macro_rules! agent_select {
         concat!("SELECT ", shown_agent!(), agent_tables!())
     };
 }
-/// Of alerts that have fired, those that somebody should see: nobody has the problem, and nobody has silenced it.
+/// Restricts fired alerts to those that need attention: the problem is neither acknowledged nor muted.
 macro_rules! fired {
     () => {
         "JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled=0 \
@@ -42,7 +42,8 @@ macro_rules! fired {
          WHERE w.internal_counter>0 AND w.times_fired>0 AND w.standby=0 AND COALESCE(g.disabled, 0)=0 AND p.id_agent_module IS NULL"
     };
 }
-/// By how bad an agent is, as [`Shown`] counts it. Only the agents of the page are read whole.
+/// Ranks agents by the severity of their roll-up status. Only the agents on the requested page are read in
+/// full.
 macro_rules! ranked_agents {
     ($order:literal) => {
         concat!(
@@ -98,13 +99,13 @@ statements! {
     WORST_OF = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?='' OR m.name LIKE ?) \
         ORDER BY COALESCE(NULLIF(FIELD(s.status, 1, 2, 3), 0), 4), m.name LIMIT ? OFFSET ?");
     MODULE = concat!(module_select!(), "WHERE m.id_agent_module=? AND m.delete_pending=0");
-    /// Read in the order of its key until the page is full.
+    /// Scans in index order until the page is full.
     LISTED = concat!(module_select!(), "JOIN (SELECT l.id_agent_module FROM tagent_module l FORCE INDEX (agent_name) \
         STRAIGHT_JOIN tagent b ON b.id_agent=l.id_agent LEFT JOIN tmodule_state t ON t.id_agent_module=l.id_agent_module \
         WHERE l.delete_pending=0 AND (?='' OR l.name LIKE ?) AND (?='' OR b.name LIKE ? OR b.alias LIKE ?) \
         AND (?<0 OR t.status=?) AND (?=0 OR l.id_module=?) ORDER BY l.id_agent, l.name LIMIT ? OFFSET ?) w \
         ON w.id_agent_module=m.id_agent_module ORDER BY m.id_agent, m.name");
-    /// Of a state that few are in.
+    /// Like [`LIST_MODULES`], for a status that few modules have.
     LISTED_IN = concat!(module_select!(), "JOIN (SELECT l.id_agent_module FROM tmodule_state t STRAIGHT_JOIN tagent_module l \
         ON l.id_agent_module=t.id_agent_module STRAIGHT_JOIN tagent b ON b.id_agent=l.id_agent \
         WHERE l.delete_pending=0 AND (?='' OR l.name LIKE ?) AND (?='' OR b.name LIKE ? OR b.alias LIKE ?) \
@@ -127,7 +128,7 @@ statements! {
         STRAIGHT_JOIN talert_template_modules w ON w.id_agent_module=v.id ", fired!());
     GROUPS = "SELECT id_group, name, parent, password, disabled FROM tgroup ORDER BY name";
     SYSTEMS = "SELECT id_os, name FROM tconfig_os ORDER BY id_os";
-    /// Of agents that take data.
+    /// The roll-up data of all enabled agents.
     ROLL_UP = "SELECT a.id_agent, a.id_group, a.`interval`, a.last_contact, a.disabled, COALESCE(n.normal_count, 0), \
         COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), \
         COALESCE(n.notinit_count, 0), a.last_contact+3*a.`interval`>=? OR EXISTS (SELECT 1 FROM tagent_module m \
@@ -136,7 +137,7 @@ statements! {
         FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent WHERE a.disabled=0";
 }
 
-/// `read!(store, "doing what", |c| work)`.
+/// `read!(store, "activity", |c| work)` acquires a connection and runs the work on it.
 macro_rules! read {
     ($store:expr, $doing:expr, |$c:ident| $body:expr) => {{
         let mut conn = $store.acquire().await?;
@@ -144,12 +145,12 @@ macro_rules! read {
     }};
 }
 
-/// A search text is no pattern: its own marks stand for themselves.
+/// Builds a LIKE pattern that matches any text containing `text`. Wildcards in `text` are escaped.
 fn containing(text: &str) -> String {
     format!("%{}%", text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_"))
 }
 
-/// `disk*` as SQL writes it; other marks stand for themselves.
+/// Converts a glob such as `disk*` to a LIKE pattern. All other wildcards are escaped.
 fn pattern(text: &str) -> String {
     text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_").replace('*', "%")
 }
@@ -169,7 +170,7 @@ pub(crate) use problems::STATEMENTS as OF_PROBLEMS;
 pub use problems::{Attention, FiredAlert, Problem, ProblemOwner, ProblemPage, ProblemQuery};
 pub use rows::*;
 
-/// One module with its state.
+/// Reads one module with its state.
 pub(crate) async fn module_row(
     c: &mut MySqlConnection,
     id: ModuleId,
@@ -179,7 +180,7 @@ pub(crate) async fn module_row(
 }
 
 impl Store {
-    /// Agents by alias. `now` (server clock) decides who is silent.
+    /// Returns agents sorted by alias. `now` (server time) determines which agents have stopped reporting.
     pub async fn agents(&self, f: &AgentFilter, now: i64) -> Result<Vec<AgentRow>, StoreError> {
         let like = containing(&f.search);
         let group = f.group.map_or(0, |g| g.0);
@@ -191,7 +192,8 @@ impl Store {
         })
     }
 
-    /// Agents in this order, of all states or of one. `now` (server clock) decides who is silent.
+    /// Returns agents in the given order, optionally only those with one status. `now` (server time)
+    /// determines which agents have stopped reporting.
     pub async fn ranked_agents(
         &self,
         f: &AgentFilter,
@@ -218,7 +220,8 @@ impl Store {
         })
     }
 
-    /// Modules with state whose names match, by agent and name; of all states, or of one.
+    /// Returns the modules whose names match, with their states, sorted by agent and name. `state` optionally
+    /// restricts them to one status.
     pub async fn listed_modules(
         &self,
         like: &Like,
@@ -239,7 +242,7 @@ impl Store {
         })
     }
 
-    /// One agent as [`Store::agent_called`] finds it, or by a bare id when nobody is called so.
+    /// Finds an agent as [`Store::resolve_agent`] does, and falls back to treating `key` as a bare id.
     pub async fn agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
         match (self.agent_called(key, now).await?, key.parse::<u32>()) {
             (None, Ok(id)) => self.agent_called(&format!("id:{id}"), now).await,
@@ -247,7 +250,8 @@ impl Store {
         }
     }
 
-    /// One agent by `id:` and its id, else by name, then by the name that is shown, when only one has it.
+    /// Finds an agent by `id:` followed by its id, otherwise by name, and otherwise by alias if the alias is
+    /// unique.
     pub async fn agent_called(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
         let rows: Vec<AgentRow> = read!(self, "reading an agent", |c| {
             let mut rows = match key.strip_prefix("id:").map(str::parse::<u32>) {
@@ -261,21 +265,21 @@ impl Store {
         })?;
         if rows.len() > 1 {
             let names: Vec<&str> = rows.iter().map(|row| row.agent.name.as_str()).collect();
-            let text = format!("several agents are shown as {key:?}; use the name: {}", names.join(", "));
+            let text = format!("several agents have the alias {key:?}; use one of these names: {}", names.join(", "));
             return Err(StoreError::Invalid(text));
         }
         Ok(rows.into_iter().next())
     }
 
-    /// Id, name and displayed name of all agents.
+    /// Returns the id, name and alias of every agent.
     pub async fn agent_names(&self) -> Result<Vec<(AgentId, String, String)>, StoreError> {
-        read!(self, "reading agents' names", |c| {
+        read!(self, "reading agent names", |c| {
             let rows: Vec<(u32, String, String)> = sqlx::query_as(AGENT_NAMES).fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, name, alias)| (AgentId(id), name, alias)).collect())
         })
     }
 
-    /// Displayed names of agents by their main address.
+    /// Returns the aliases of the agents with these main addresses, keyed by address.
     pub async fn agents_at(&self, addresses: &[&str]) -> Result<HashMap<String, String>, StoreError> {
         read!(self, "reading agents by address", |c| {
             let list = addresses.join(",");
@@ -284,7 +288,8 @@ impl Store {
         })
     }
 
-    /// Modules of an agent, the worst first; `search`: a part of the name, or empty.
+    /// Returns an agent's modules, most severe status first. `search` is a substring of the name; empty =
+    /// all.
     pub async fn worst_modules(
         &self,
         agent: AgentId,
@@ -300,11 +305,12 @@ impl Store {
         })
     }
 
-    /// Modules whose names match, with the names of their agents. More than 10,000 = there are others.
+    /// Returns the id, name and agent alias of the modules whose names match. More than 10,000 results mean
+    /// that the list is truncated.
     pub async fn find_modules(&self, like: &Like) -> Result<Vec<(ModuleId, String, String)>, StoreError> {
         let (name, agent) = (pattern(&like.name), pattern(&like.agent));
         let kind = like.kind.map_or(0, crate::ServerKind::number);
-        read!(self, "looking for modules", |c| {
+        read!(self, "searching for modules", |c| {
             let query =
                 sqlx::query_as(FIND_MODULES).bind(&name).bind(&name).bind(&agent).bind(&agent).bind(&agent);
             let rows: Vec<(u32, String, String)> = query.bind(kind).bind(kind).fetch_all(&mut *c).await?;
@@ -312,17 +318,17 @@ impl Store {
         })
     }
 
-    /// Agents whose names match, with the names that they show.
+    /// Returns the id and alias of the agents whose names match.
     pub async fn find_agents(&self, name: &str) -> Result<Vec<(AgentId, String)>, StoreError> {
         let name = pattern(name);
-        read!(self, "looking for agents", |c| {
+        read!(self, "searching for agents", |c| {
             let query = sqlx::query_as(FIND_AGENTS).bind(&name).bind(&name).bind(&name);
             let rows: Vec<(u32, String)> = query.fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, alias)| (AgentId(id), alias)).collect())
         })
     }
 
-    /// Modules with state, by agent and name.
+    /// Returns modules with their states, sorted by agent and name.
     pub async fn modules(&self, f: &ModuleFilter) -> Result<Vec<ModuleRow>, StoreError> {
         let kind = f.kind.map_or(0, crate::ServerKind::number);
         read!(self, "reading modules", |c| {
@@ -336,12 +342,12 @@ impl Store {
         })
     }
 
-    /// One module with state.
+    /// Returns one module with its state.
     pub async fn module(&self, id: ModuleId) -> Result<Option<ModuleRow>, StoreError> {
         read!(self, "reading a module", |c| module_row(c, id).await)
     }
 
-    /// Groups by name.
+    /// Returns all groups, sorted by name.
     pub async fn groups(&self) -> Result<Vec<Group>, StoreError> {
         read!(self, "reading groups", |c| {
             let rows: Vec<(u32, String, u32, String, u8)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
@@ -356,12 +362,12 @@ impl Store {
         })
     }
 
-    /// Operating systems: id, name.
+    /// Returns the id and name of each operating system.
     pub async fn operating_systems(&self) -> Result<Vec<(u16, String)>, StoreError> {
-        read!(self, "reading systems", |c| Ok(sqlx::query_as(SYSTEMS).fetch_all(&mut *c).await?))
+        read!(self, "reading operating systems", |c| Ok(sqlx::query_as(SYSTEMS).fetch_all(&mut *c).await?))
     }
 
-    /// Counts of agents and modules, in total and by group. `now` is the server clock.
+    /// Returns the agent and module counts, in total and by group. `now` is the server time.
     pub async fn overview(&self, now: i64) -> Result<Overview, StoreError> {
         let groups = self.groups().await?;
         read!(self, "reading the overview", |c| {

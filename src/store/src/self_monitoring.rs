@@ -1,4 +1,5 @@
-//! What self-monitoring stores besides the built-in agent's samples, and what it reads about other work.
+//! The state that self-monitoring stores besides the built-in agent's samples, and its queries about other
+//! components.
 
 use crate::batch::{fenced, write};
 use crate::columns::{self, Reader, agent_columns, module_columns};
@@ -13,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Name of the job that reports as the built-in agent.
+/// The name of the job that reports as the built-in agent.
 pub const SELF_MONITORING_JOB: &str = "self-monitoring";
 
-/// A notification is overdue this long after it was due or first attempted.
+/// Milliseconds after its due time or first attempt at which a notification becomes overdue.
 const OVERDUE_MS: i64 = 120_000;
-/// A failed notification counts for this long.
+/// Milliseconds for which a failed notification is counted.
 const FAILED_FOR_MS: i64 = 24 * 3_600_000;
 
 statements! {
@@ -32,11 +33,12 @@ statements! {
     LATEST_SENT = "SELECT id_alert_action, MAX(id) FROM tmessage WHERE id>? AND state='sent' GROUP BY id_alert_action";
 }
 
-/// The console's statement.
+/// Finds a module of any agent other than the built-in one. Used by the console.
 pub(crate) const OTHER_MODULES: &str = "SELECT 1 FROM tagent a JOIN tagent_module m ON m.id_agent=a.id_agent \
     WHERE a.name<>? AND m.delete_pending=0 LIMIT 1";
 
-/// The memory of the self-monitoring job. Stored as JSON: fields are added, never changed. Times are Unix seconds.
+/// The saved state of the self-monitoring job. Stored as JSON: fields may be added, but never changed. Times
+/// are in Unix seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SelfMonitoringState {
@@ -51,7 +53,7 @@ pub struct SelfMonitoringState {
 }
 
 impl SelfMonitoringState {
-    /// Seconds without proof that results are being stored.
+    /// Returns the seconds since the last proof that results are being stored.
     pub fn age_s(&self, now: i64) -> i64 {
         now - self.stored_at.max(self.started_at)
     }
@@ -60,22 +62,22 @@ impl SelfMonitoringState {
 /// Notifications of one enabled channel that have not been delivered. Test notifications do not count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UndeliveredCount {
-    /// Name of the channel.
+    /// The name of the channel.
     pub channel: String,
-    /// Still queued two minutes after they were due.
+    /// The number still queued two minutes after they were due.
     pub overdue: i64,
-    /// Waiting for an operator's review.
+    /// The number that need an operator's review.
     pub held: i64,
-    /// Failed permanently within the last day, if the channel has delivered nothing since.
+    /// The number that failed permanently within the last day, if the channel has delivered nothing since.
     pub failed: i64,
-    /// No channel at all has delivered anything since those failed.
+    /// Whether no channel at all has delivered anything since those failures.
     pub is_last_attempt: bool,
-    /// One of their errors; empty if none was attempted.
+    /// The error of one of these notifications; empty if none was attempted.
     pub reason: String,
 }
 
 impl UndeliveredCount {
-    /// All of them.
+    /// Returns the total number of undelivered notifications.
     pub fn total(&self) -> i64 {
         self.overdue + self.held + self.failed
     }
@@ -89,10 +91,10 @@ impl fmt::Display for UndeliveredCount {
 }
 
 impl Store {
-    /// The memory of any job; empty if it has none.
+    /// Returns the saved state of any job; empty if it has none.
     pub async fn job_memory(&self, job: &str) -> Result<String, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading a job's memory", |c| {
+        run!(conn, "reading a job's saved state", |c| {
             match sqlx::query_scalar::<_, String>(RECALL).bind(job).fetch_optional(&mut *c).await {
                 Err(error) if is_older(&error) => Ok(String::new()),
                 memory => Ok(memory?.unwrap_or_default()),
@@ -100,12 +102,14 @@ impl Store {
         })
     }
 
-    /// The state of self-monitoring; `None` if it has not started. A damaged row counts as none, and the job replaces it.
+    /// Returns the state of self-monitoring, or `None` if it has not started. A corrupt row is treated as
+    /// missing, and the job replaces it.
     pub async fn self_monitoring(&self) -> Result<Option<SelfMonitoringState>, StoreError> {
         Ok(serde_json::from_str(&self.job_memory(SELF_MONITORING_JOB).await?).ok())
     }
 
-    /// Stores the job's state, an outage event and, unless there are none, the rows of `tserver` in one transaction.
+    /// Stores the job's state, an optional outage event and the rows of `tserver` (unless `servers` is empty)
+    /// in one transaction.
     pub async fn record_self_monitoring(
         &self,
         w: &Writer,
@@ -125,7 +129,8 @@ impl Store {
         })?)
     }
 
-    /// The built-in agent with the modules that say whether each node is up; `None` if it does not exist.
+    /// Returns the built-in agent with the modules that indicate whether each node is up, or `None` if the
+    /// agent does not exist.
     pub async fn built_in_agent(&self) -> Result<Option<(Agent, Vec<Module>)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the built-in agent", |c| {
@@ -140,15 +145,15 @@ impl Store {
         })
     }
 
-    /// Whether any agent other than the built-in one has a module.
+    /// Returns whether any agent other than the built-in one has a module.
     pub async fn monitors_anything(&self) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "looking for modules", |c| {
+        run!(conn, "checking for modules", |c| {
             Ok(sqlx::query(OTHER_MODULES).bind(AGENT_NAME).fetch_optional(&mut *c).await?.is_some())
         })
     }
 
-    /// The channels that have undelivered notifications, by name.
+    /// Returns the channels that have undelivered notifications, sorted by name.
     pub async fn undelivered_counts(&self, now: i64) -> Result<Vec<UndeliveredCount>, StoreError> {
         let mut conn = self.acquire().await?;
         let now_ms = now.saturating_mul(1000);
@@ -166,10 +171,11 @@ impl Store {
     }
 }
 
-/// Channel id and name, state, number of notifications, the latest one's id, and an error.
+/// A query row: channel id, channel name, state, number of notifications, id of the latest one, and an error.
 type Group = (u32, String, String, i64, u64, String);
 
-/// `sent`: the id of the latest delivered notification of each channel.
+/// Combines the query rows into counts per channel. `sent` holds the id of each channel's latest delivered
+/// notification.
 fn count(groups: Vec<Group>, sent: &[(u32, u64)]) -> Vec<UndeliveredCount> {
     let mut channels: BTreeMap<String, UndeliveredCount> = BTreeMap::new();
     for (id, channel, state, number, latest, reason) in groups {

@@ -1,5 +1,5 @@
-//! The list of servers (`tserver`, `tserver_state`), for people and programs that read it. Self-monitoring writes it; which
-//! server does what is decided in Raft.
+//! The server list (`tserver`, `tserver_state`), maintained for users and external tools that read it.
+//! Self-monitoring writes it. It is informational: work is assigned in Raft.
 
 use crate::bulk::{Binder, Bulk, cut};
 use crate::info::is_older;
@@ -31,7 +31,7 @@ statements! {
     DELETE_SERVERS = "DELETE FROM tserver WHERE server_type IN (0, 1) AND NOT JSON_CONTAINS(?, JSON_QUOTE(name))";
     DELETE_SERVER_STATES = "DELETE FROM tserver_state WHERE NOT JSON_CONTAINS(?, JSON_QUOTE(name))";
 }
-/// The console's statements.
+/// The statements that the console uses.
 pub(crate) const SERVERS: &str = "SELECT name, server_type, ip_address, status, laststart, keepalive, version, threads, \
     queued_modules FROM tserver WHERE server_type IN (0, 1) ORDER BY name, server_type";
 pub(crate) const SERVER_STATES: &str = "SELECT name, server_type, master, lag_s FROM tserver_state";
@@ -44,27 +44,27 @@ pub(crate) fn texts() -> Vec<String> {
 /// A node's data server or network server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerRow {
-    /// Name of the node.
+    /// The name of the node.
     pub name: String,
-    /// Stored as 0 data, 1 network.
+    /// The type of server, stored as 0 (data) or 1 (network).
     pub kind: ServerKind,
-    /// IP address or host name of the node.
+    /// The IP address or host name of the node.
     pub address: String,
-    /// 1 up, 0 drained or switched off, -1 down.
+    /// The status: 1 = up, 0 = drained or disabled, -1 = down.
     pub status: i8,
-    /// Start of the process, Unix seconds.
+    /// The start time of the process, in Unix seconds.
     pub started: i64,
-    /// When it was last seen working, Unix seconds.
+    /// When the server was last seen working, in Unix seconds.
     pub keepalive: i64,
-    /// Version of the program.
+    /// The version of Elpis.
     pub version: String,
-    /// Tasks that it runs concurrently at most.
+    /// The maximum number of concurrent tasks.
     pub threads: u32,
-    /// Reports or checks that are not stored yet.
+    /// The number of reports or check results that are not stored yet.
     pub queued: u32,
-    /// Seconds that the oldest of them is overdue.
+    /// Seconds by which the oldest queued item is overdue.
     pub lag_s: u32,
-    /// Its node is the master.
+    /// Whether the node is the master.
     pub is_master: bool,
 }
 
@@ -74,7 +74,8 @@ impl ServerRow {
     }
 }
 
-/// Makes these the only rows. Tables that the schema or the account lacks during an update are skipped.
+/// Replaces the server list. Skips tables that the schema lacks or the account cannot access during a rolling
+/// update.
 pub(crate) async fn replace(c: &mut MySqlConnection, servers: &[ServerRow]) -> Result<(), sqlx::Error> {
     match write(c, servers).await {
         Err(error) if is_older(&error) => {
@@ -116,7 +117,7 @@ async fn write(c: &mut MySqlConnection, servers: &[ServerRow]) -> Result<(), sql
 }
 
 impl Store {
-    /// All data servers and network servers, by node.
+    /// Returns all data servers and network servers, sorted by node.
     pub async fn servers(&self) -> Result<Vec<ServerRow>, StoreError> {
         type StateColumns = (String, u8, u8, u32);
         type Columns = (String, u8, String, i8, i64, i64, String, u32, u32);

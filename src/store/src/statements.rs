@@ -1,9 +1,10 @@
-//! Every statement has a name and a place in one list, so that a test can prepare them all against a migrated database.
+//! The registry of SQL statements. Every statement is named and listed, so that a test can prepare them all
+//! against a migrated database.
 
 #[cfg(feature = "testdb")]
 use crate::AccessRole;
 
-/// Constants with SQL, and `STATEMENTS`: all of them of this file.
+/// Defines SQL constants, and a `STATEMENTS` list of all those in the file.
 macro_rules! statements {
     ($($(#[$doc:meta])* $name:ident = $sql:expr;)*) => {
         $($(#[$doc])* pub(crate) const $name: &str = $sql;)*
@@ -13,7 +14,7 @@ macro_rules! statements {
 }
 pub(crate) use statements;
 
-/// Every statement of the crate: name, text.
+/// Returns the name and SQL text of every statement in the crate.
 #[cfg(feature = "testdb")]
 pub(crate) fn all() -> Vec<(String, String)> {
     let mut all: Vec<_> = AccessRole::ALL.into_iter().flat_map(of_role).collect();
@@ -22,7 +23,7 @@ pub(crate) fn all() -> Vec<(String, String)> {
     all
 }
 
-/// What a role runs.
+/// Returns the statements that a role executes.
 #[cfg(feature = "testdb")]
 pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
     use crate::{
@@ -30,8 +31,9 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
         happened, history, info, intake, jobs, keep, ledger, load, own, past, purge, read, self_monitoring,
         server, storage, unpack,
     };
-    // Network servers of version 0.1.0, which an update meets, write results: nothing that only a file brings.
-    let from_files = |name: &str| matches!(name, "RESCHEDULE" | "TELL" | "MODULES");
+    // Network servers of version 0.1.0, which still run during an update, write check results. They need none
+    // of the statements that only reports require.
+    let from_files = |name: &str| matches!(name, "RESCHEDULE" | "RECORD_CHANGES" | "MODULES");
     let results: Vec<_> = write::STATEMENTS.iter().copied().filter(|(name, _)| !from_files(name)).collect();
     type Texts<'a> = Vec<&'a [(&'a str, &'a str)]>;
     let (fixed, built): (Texts<'_>, Vec<Vec<String>>) = match role {

@@ -1,9 +1,10 @@
-//! States of modules on their way into the database and out of it. How they lie there is known in this file, in the
-//! statements of a batch and in the loader; whoever judges knows only these types.
+//! The storage format of module states. Only this file, the batch statements and the loader know the layout;
+//! the data server uses just these types.
 //!
-//! A state row says what changes rarely. What changes with most samples lies in rows of the agent, one for each
-//! [`ServerKind`], with a place for each module: the times of the last sample, and value and time of the last stored one.
-//! Of a value that stands in both, the row with the later time counts.
+//! A module's state row holds the fields that rarely change. The fields that change with most samples are
+//! packed into the agent's contact rows, one for each [`ServerKind`], with an entry for each module: the
+//! times of the last sample, and the value and time of the last stored sample. If a value is in both rows,
+//! the one with the later time wins.
 
 use crate::ServerKind;
 use crate::batch::write::StateRow;
@@ -12,30 +13,31 @@ use foldhash::HashMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// `server_type` of an agent's row with stored values: that of its row with times, and this.
+/// The offset added to the `server_type` of an agent's times row to get that of its values row.
 pub(crate) const VALUES: u8 = 10;
-/// Bytes of a module there.
+/// Size of a module's entry in the values row, in bytes.
 const VALUE: usize = 12;
-/// A changed value costs less in a state row of its own than in the agent's row if that has more places than this for each
-/// changed one.
+/// If the values row has more than this many entries per changed value, writing the changed values to their
+/// own state rows is cheaper than rewriting it.
 const SPARSE: usize = 50;
 
-/// Times and values of an agent's modules, as they change with their samples.
+/// The times and values of the last samples of an agent's modules.
 ///
-/// Times: server second and sample second (network checks: the slot), big-endian. A refused value or a failed check keeps
-/// the server second, so that the module grows old, and moves the sample second.
+/// Each times entry holds the server time and the sample time (for network checks, the slot) as big-endian
+/// seconds. A rejected value or a failed check advances only the sample time. The server time stays, so that
+/// the module becomes stale.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     times: [Vec<u8>; 2],
     values: [Vec<u8>; 2],
 }
 
-/// Value and time (Unix seconds) of the last stored sample. The value is a number of five decimals, as its text has it,
-/// times 100,000.
+/// The value and time (Unix seconds) of the last stored sample. The value is the number with five decimal
+/// places, as in its text form, multiplied by 100,000.
 pub(crate) type Stored = (i64, i64);
 
 impl Seen {
-    /// Takes a stored row of the agent in, by its `server_type`; a torn last entry is dropped.
+    /// Loads one of the agent's stored rows, identified by its `server_type`. Drops an incomplete last entry.
     pub(crate) fn take(&mut self, server_type: u8, mut bytes: Vec<u8>) {
         let (rows, entry) = match server_type {
             ..VALUES => (&mut self.times, 8),
@@ -47,29 +49,29 @@ impl Seen {
         }
     }
 
-    /// A row of times as stored.
+    /// Returns the times row in its stored format.
     pub fn as_bytes(&self, kind: ServerKind) -> &[u8] {
         &self.times[place(kind)]
     }
 
-    /// (server second, sample second) of a module; zeros when it was never heard of.
+    /// Returns a module's (server time, sample time), or zeros if it has never reported.
     pub fn get(&self, kind: ServerKind, position: u16) -> (i64, i64) {
         let entry = self.times[place(kind)].get(usize::from(position) * 8..).unwrap_or_default();
         (second(entry), second(entry.get(4..).unwrap_or_default()))
     }
 
-    /// The last stored number of a module.
+    /// Returns a module's last stored number.
     pub(crate) fn stored(&self, kind: ServerKind, position: u16) -> Option<Stored> {
         stored(self.values[place(kind)].get(usize::from(position) * VALUE..)?)
     }
 
-    /// Sets both times of a module. Times outside of 1970 to 2106 are held at the ends.
+    /// Sets both times of a module. Times are clamped to the years 1970 to 2106.
     pub fn set(&mut self, kind: ServerKind, position: u16, server: i64, sample: i64) {
         let ([a, b, c, d], [e, f, g, h]) = (time(server), time(sample));
         put(&mut self.times[place(kind)], usize::from(position) * 8, &[a, b, c, d, e, f, g, h]);
     }
 
-    /// Takes in what a state's row will not say by itself.
+    /// Records the parts of a state that its own row may not contain.
     pub fn record(&mut self, module: &Module, state: &ModuleState) {
         let kind = ServerKind::of(module);
         let sample = if module.is_check() { state.last_slot } else { state.timestamp };
@@ -100,13 +102,14 @@ fn put(row: &mut Vec<u8>, at: usize, entry: &[u8]) {
     row[at..at + entry.len()].copy_from_slice(entry);
 }
 
-/// An entry of the agent's row of values; `None` = there is none.
+/// Decodes an entry of the agent's values row. Returns `None` if the entry is missing or empty.
 pub(crate) fn stored(entry: &[u8]) -> Option<Stored> {
     let number = u64::from_be_bytes(*entry.get(4..)?.first_chunk()?) ^ SIGN;
     Some((number.cast_signed(), second(entry))).filter(|(_, at)| *at > 0)
 }
 
-/// A number as states hold it, times 100,000; `None` = another text, which would not come back the same, or too large.
+/// Parses a number in the states' text format and multiplies it by 100,000. Returns `None` if the text would
+/// not round-trip or the number is too large.
 fn scaled(text: &str) -> Option<i64> {
     let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
     let point = digits.len().checked_sub(6).filter(|point| digits.get(*point) == Some(&b'.'))?;
@@ -114,7 +117,7 @@ fn scaled(text: &str) -> Option<i64> {
     let mut number = 0_i64;
     for digit in digits[..point].iter().chain(&digits[point + 1..]) {
         let digit = i64::from(digit.checked_sub(b'0').filter(|digit| *digit < 10)?);
-        // Downwards, where there is one more.
+        // Accumulate negatively, because the negative range of `i64` is larger by one.
         number = number.checked_mul(10)?.checked_sub(digit)?;
     }
     let number =
@@ -127,14 +130,14 @@ fn unscaled(number: i64) -> String {
     format!("{sign}{}.{:05}", all / 100_000, all % 100_000)
 }
 
-/// Brings a state as read from its row up to the last sample (the same rule as the view `tagent_status`).
+/// Advances a state read from its row to the last sample, by the same rule as the view `tagent_status`.
 pub(crate) fn complete(
     (server, sample): (i64, i64),
     stored: Option<Stored>,
     is_check: bool,
     state: &mut ModuleState,
 ) {
-    // A check that brought nothing leaves the server second and moves the slot.
+    // A check that produced no value advances the slot, but not the server time.
     let brought = state.last_error.is_empty() || server > state.utimestamp;
     state.utimestamp = state.utimestamp.max(server);
     state.last_execution_try = state.last_execution_try.max(sample);
@@ -153,49 +156,50 @@ fn place(kind: ServerKind) -> usize {
     usize::from(kind.number()) - 1
 }
 
-/// States that a batch writes; the later of two for one module counts.
+/// The states that a batch writes. If a module is saved twice, the later state wins.
 #[derive(Clone, Debug, Default)]
 pub struct States {
     pub(crate) rows: BTreeMap<ModuleId, (AgentId, ModuleState)>,
-    /// Those of which only value and time of the last stored sample changed: whose they are, in which row of the agent.
+    /// The states in which only the value and time of the last stored sample changed, each with the key of
+    /// its contact row (agent, server type).
     values: HashMap<ModuleId, ((AgentId, u8), ModuleState)>,
-    /// How many values of an agent's row changed.
+    /// The number of changed values in each contact row.
     changed: HashMap<(AgentId, u8), usize>,
-    /// Bases of rates and differences: raw value, time.
+    /// The baselines for rates and differences: raw value and time.
     pub(crate) bases: BTreeMap<ModuleId, (f64, i64)>,
     pub(crate) contacts: BTreeMap<(AgentId, u8), Contact>,
 }
 
-/// Rows of an agent, written whole.
+/// An agent's contact rows, which are always written in full.
 #[derive(Clone, Debug)]
 pub(crate) struct Contact {
-    /// Server clock.
+    /// The server time.
     pub(crate) utimestamp: i64,
-    /// Name of the node that found it out, where that is not the writer's.
+    /// The name of the node that ran the checks, if it is not the writer's node.
     pub(crate) by: Option<Arc<str>>,
     pub(crate) seen: Vec<u8>,
-    /// The row of values; empty = it stays as it is.
+    /// The values row; empty = leave it unchanged.
     pub(crate) values: Vec<u8>,
 }
 
 impl States {
-    /// Nothing to write.
+    /// Returns whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.len() == 0 && self.bases.is_empty() && self.contacts.is_empty()
     }
 
-    /// States to write.
+    /// Returns the number of states to write.
     pub fn len(&self) -> usize {
         self.rows.len() + self.values.len()
     }
 
-    /// The state's own row changed.
+    /// Saves a state whose own row changed.
     pub fn save(&mut self, agent: AgentId, module: ModuleId, state: ModuleState) {
         self.values.remove(&module);
         self.rows.insert(module, (agent, state));
     }
 
-    /// Of the state's own row only the value changed, a number, and when it was stored.
+    /// Saves a state in which only the numeric value and its storage time changed.
     pub fn save_value(&mut self, module: &Module, state: ModuleState) {
         if self.rows.contains_key(&module.id) || scaled(&state.data).is_none() {
             return self.save(module.agent, module.id, state);
@@ -206,7 +210,8 @@ impl States {
         }
     }
 
-    /// Only times changed. A row that this batch writes anyway has to say the newest.
+    /// Records a state in which only times changed. If the batch writes the module's row anyway, the row must
+    /// contain the newest times.
     pub fn follow(&mut self, module: ModuleId, state: &ModuleState) {
         let value = self.values.get_mut(&module).map(|(_, held)| held);
         if let Some(held) = self.rows.get_mut(&module).map(|(_, held)| held).or(value) {
@@ -214,7 +219,8 @@ impl States {
         }
     }
 
-    /// State rows to write, in key order; `packs`: values may lie in the agents' rows.
+    /// Returns the state rows to write, in key order. `pack_values` allows values to be stored in the contact
+    /// rows instead.
     pub(crate) fn rows(&self, packs: bool) -> Vec<StateRow<'_>> {
         let is_packed = |of| packs && self.contacts.get(of).is_some_and(|contact| !contact.values.is_empty());
         let values = self.values.iter().filter(|(_, (of, _))| !is_packed(of));
@@ -225,7 +231,7 @@ impl States {
         rows
     }
 
-    /// Rows of agents to write, in key order: agent, `server_type`, the row, what it has to say.
+    /// Returns the contact rows to write, in key order: agent, `server_type`, contact and row data.
     pub(crate) fn contacts(&self, packs: bool) -> Vec<(AgentId, u8, &Contact, &[u8])> {
         let mut rows = Vec::with_capacity(self.contacts.len() * 2);
         for ((agent, kind), contact) in &self.contacts {
@@ -238,17 +244,17 @@ impl States {
         rows
     }
 
-    /// A new base of a rate or difference: raw value, and its time.
+    /// Sets a new baseline for a rate or difference: the raw value and its time.
     pub fn base(&mut self, module: ModuleId, raw: f64, time: i64) {
         self.bases.insert(module, (raw, time));
     }
 
-    /// Modules of this kind were heard of, at this time of the server (Unix seconds).
+    /// Records that the agent's modules of this kind reported at the given server time (Unix seconds).
     pub fn heard(&mut self, agent: AgentId, kind: ServerKind, utimestamp: i64, seen: &Seen) {
         self.heard_by(None, agent, kind, utimestamp, seen);
     }
 
-    /// The same by a server of the node of this name; `None` = the writer's own.
+    /// Like [`Self::record_contact`], for checks that ran on the node `by`; `None` = the writer's own node.
     pub fn heard_by(
         &mut self,
         by: Option<Arc<str>>,

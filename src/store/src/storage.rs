@@ -1,4 +1,5 @@
-//! What samples take, how quickly they grow and when a disk is full. The server estimates rows and bytes, so this is rough.
+//! The disk usage of samples, their growth rate and the time until the disk is full. Row counts and sizes are
+//! the server's estimates, so the results are approximate.
 
 use crate::pool::run;
 use crate::statements::statements;
@@ -6,7 +7,7 @@ use crate::{Store, StoreError};
 use elpis_monitor::{Kind, ModuleType};
 
 const DAY_S: i64 = 86_400;
-/// Until then, a month says little by itself.
+/// Minimum age of a month, in seconds, before it alone gives a reliable growth rate.
 const YOUNG_S: i64 = 3 * DAY_S;
 
 statements! {
@@ -14,49 +15,49 @@ statements! {
         CAST(table_rows AS SIGNED), CAST(data_length+index_length AS SIGNED) FROM information_schema.partitions \
         WHERE table_schema=DATABASE() AND table_name='tagent_data' AND partition_name IS NOT NULL \
         ORDER BY partition_ordinal_position";
-    /// Modules that were there first tell when it began: one row of each is read.
+    /// Estimates the time of the oldest sample by reading one row for each of the first modules created.
     OLDEST = "SELECT MIN((SELECT d.utimestamp FROM tagent_data d WHERE d.id_agent_module=m.id_agent_module \
         ORDER BY d.utimestamp LIMIT 1)) FROM (SELECT id_agent_module FROM tagent_module ORDER BY id_agent_module LIMIT 50) m";
-    /// By the modules' intervals.
+    /// The expected number of samples per day, from the modules' intervals.
     DUE = "SELECT m.id_type_module, CAST(SUM(86400/GREATEST(1, IF(m.module_interval>0, m.module_interval, a.`interval`))) \
         AS DOUBLE) FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent WHERE m.disabled=0 AND m.delete_pending=0 \
         AND m.history_data=1 AND a.disabled=0 GROUP BY m.id_type_module";
 }
 
-/// Numeric samples as they lie in the main database.
+/// The size of the numeric samples in the main database.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SampleSizes {
-    /// Time of the oldest one, Unix seconds; `None` = there is none.
+    /// The time of the oldest sample, in Unix seconds; `None` if there are no samples.
     pub oldest: Option<i64>,
-    /// In order.
+    /// The monthly partitions, in order.
     pub months: Vec<Month>,
-    /// Values that modules are to deliver in a day, by their intervals.
+    /// The number of values that modules are expected to deliver per day, from their intervals.
     pub due_a_day: f64,
 }
 
-/// A month of them.
+/// The size of one monthly partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Month {
-    /// First second that is not in it; 0 = whatever comes later.
+    /// The exclusive end, in Unix seconds; 0 = the catch-all partition for later samples.
     pub until: i64,
-    /// Rows.
+    /// The number of rows.
     pub rows: i64,
-    /// Bytes with their indexes.
+    /// The size in bytes, including indexes.
     pub bytes: i64,
 }
 
-/// What a day adds.
+/// The growth per day.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Growth {
-    /// Rows.
+    /// Rows per day.
     pub rows: f64,
-    /// Bytes.
+    /// Bytes per day.
     pub bytes: f64,
 }
 
 impl SampleSizes {
-    /// PURE: by this month, in its first days by the one before, too: older numbers may be thinned out. `None` = a day has not
-    /// passed yet.
+    /// Estimates the daily growth from the current month, and in its first days also from the previous one.
+    /// Older months are ignored because they may be downsampled. Returns `None` with less than a day of data.
     pub fn growth(&self, now: i64) -> Option<Growth> {
         let this = self.months.iter().position(|month| month.until == 0 || month.until > now)?;
         let is_young = this > 0 && now - self.months[this - 1].until < YOUNG_S;
@@ -68,33 +69,34 @@ impl SampleSizes {
             .then(|| Growth { rows: sum(|month| month.rows) / days, bytes: sum(|month| month.bytes) / days })
     }
 
-    /// PURE: share of the values that needed no row of their own, since they had not changed. `None` = not known yet.
+    /// Returns the fraction of values that needed no row because they were unchanged, or `None` if it is not
+    /// known yet.
     pub fn saved(&self, now: i64) -> Option<f64> {
         let growth = self.growth(now).filter(|_| self.due_a_day > 0.0)?;
         Some((1.0 - growth.rows / self.due_a_day).max(0.0))
     }
 
-    /// PURE: days until so many free bytes are taken. `keep_days`: samples are deleted after so long, 0 = never. `None` = not
-    /// known yet, or they never are.
+    /// Returns the days until `free_bytes` are used up. `retention_days` is the retention of samples; 0 =
+    /// forever. Returns `None` if this is not known yet or the disk never fills.
     pub fn days_left(&self, now: i64, free_bytes: u64, keep_days: u32) -> Option<i64> {
         let growth = self.growth(now).filter(|growth| growth.bytes > 0.0)?;
         let days = (free_bytes as f64 / growth.bytes) as i64;
-        // A month goes when all of it is too old; from then on as much goes as comes.
+        // A month is dropped once all of it has expired. From then on, deletions balance the growth.
         let still_grows = self.oldest.map_or(0, |oldest| i64::from(keep_days) + 31 - (now - oldest) / DAY_S);
         (keep_days == 0 || days < still_grows).then_some(days)
     }
 }
 
-/// Where the modules that were there first have no numbers: when the first month with some began, about.
+/// Estimates the start of the first month that has rows. Used when the first modules have no numeric samples.
 fn begins(months: &[Month]) -> Option<i64> {
     months.iter().find(|month| month.rows > 0 && month.until > 0).map(|month| month.until - 31 * DAY_S)
 }
 
 impl Store {
-    /// What numeric samples take.
+    /// Returns the size of the stored numeric samples.
     pub async fn sample_sizes(&self) -> Result<SampleSizes, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading the sizes of months", |c| {
+        run!(conn, "reading partition sizes", |c| {
             let months: Vec<(i64, i64, i64)> = sqlx::query_as(OF_MONTHS).fetch_all(&mut *c).await?;
             let month = |(until, rows, bytes)| Month { until, rows, bytes };
             let months: Vec<Month> = months.into_iter().map(month).collect();
@@ -135,10 +137,10 @@ mod tests {
         let now = 75 * DAY_S;
         assert_eq!(samples(0).growth(now), Some(Growth { rows: 1000.0, bytes: 50_000.0 }));
         assert_eq!(samples(0).saved(now), Some(0.75));
-        // It began in the middle of this month.
+        // The first sample is from the middle of the current month.
         assert_eq!(samples(65 * DAY_S).growth(now).unwrap().rows, 1500.0);
-        assert_eq!(samples(72 * DAY_S).saved(now), Some(0.0), "more rows than were due");
-        assert_eq!(samples(0).growth(61 * DAY_S).unwrap().rows, 45_000.0 / 31.0, "its first days say little");
+        assert_eq!(samples(72 * DAY_S).saved(now), Some(0.0), "more rows than expected means no savings");
+        assert_eq!(samples(0).growth(61 * DAY_S).unwrap().rows, 45_000.0 / 31.0, "the first days of a month must include the previous month");
         assert_eq!(samples(now - 3600).growth(now), None);
         assert_eq!(SampleSizes::default().growth(now), None);
         assert_eq!(begins(&samples(0).months), Some(-DAY_S));
@@ -151,7 +153,7 @@ mod tests {
         let free = |gib: i64| u64::try_from(gib * GIB).unwrap();
         assert_eq!(samples.days_left(now, free(1), 0), Some(GIB / 50_000));
         assert_eq!(samples.days_left(now, free(1), 90), None);
-        assert_eq!(samples.days_left(now, 500_000, 90), Some(10), "full before the first month goes");
+        assert_eq!(samples.days_left(now, 500_000, 90), Some(10), "the disk fills before the first month is dropped");
         assert_eq!(SampleSizes::default().days_left(now, 0, 0), None);
     }
 }

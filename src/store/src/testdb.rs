@@ -1,4 +1,4 @@
-//! A private MariaDB for tests: one server a test process, one migrated database a test.
+//! A private MariaDB for tests: one server per test process, one migrated database per test.
 
 use crate::{
     AccessRole, AddChecks, By, Command as Order, CommitError, DeleteAgent, DeleteModule, Endpoint, Gate,
@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// Server and its babysitter: a shell that waits for the end of its input, which comes when this process ends in any
-/// way, and then ends the server and removes the folder.
+/// The server and its watchdog: a shell that waits for its standard input to close, which happens however
+/// this process exits. The shell then kills the server and removes its directory.
 struct Server {
     _babysitter: Child,
     socket: PathBuf,
@@ -25,7 +25,7 @@ static SERVER: OnceLock<Result<Server, String>> = OnceLock::new();
 static DURABLE: OnceLock<Result<Server, String>> = OnceLock::new();
 static NEXT: AtomicU32 = AtomicU32::new(1);
 
-/// No flushing to disk: tests do not cut the power.
+/// Server options for tests. Nothing is flushed to disk, because these tests do not simulate power loss.
 const SETTINGS: &[&str] = &[
     "--innodb-buffer-pool-size=64M",
     "--innodb-log-file-size=16M",
@@ -43,11 +43,12 @@ const SETTINGS: &[&str] = &[
     "--innodb-buffer-pool-load-at-startup=0",
     "--skip-networking",
     "--skip-name-resolve",
-    // What MySQL always demands.
+    // The modes that MySQL enforces by default.
     "--sql-mode=STRICT_TRANS_TABLES,ONLY_FULL_GROUP_BY,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION",
 ];
 
-/// As a small production server: what is committed stands after a power cut, in the tables and in the binary log.
+/// Options like those of a small production server: commits survive a power loss, both in the tables and in
+/// the binary log.
 pub const LASTING: &[&str] = &[
     "--innodb-buffer-pool-size=1G",
     "--innodb-log-file-size=512M",
@@ -70,7 +71,7 @@ pid=$!
 read -r line
 { kill -9 $pid; wait $pid; } 2>/dev/null; rm -rf "$dir""#;
 
-/// A migrated database of its own.
+/// A database that is private to one test.
 #[derive(Debug)]
 pub struct TestDb {
     name: String,
@@ -79,26 +80,27 @@ pub struct TestDb {
 }
 
 impl TestDb {
-    /// Starts the server where it is not running yet and makes a migrated database.
+    /// Creates a migrated database, starting the server if necessary.
     pub async fn fresh() -> Result<TestDb, String> {
         let db = TestDb::empty().await?;
         migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
         Ok(db)
     }
 
-    /// A migrated database on a server with durable settings and a pool of 1 GiB, for measuring.
+    /// Creates a migrated database on a server with durable settings and a 1 GiB buffer pool, for benchmarks.
     pub async fn durable() -> Result<TestDb, String> {
         let db = TestDb::on(&DURABLE, LASTING).await?;
         migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
         Ok(db)
     }
 
-    /// As [`TestDb::fresh`], without the database.
+    /// Like [`TestDb::fresh`], but does not create the database.
     pub async fn empty() -> Result<TestDb, String> {
         TestDb::on(&SERVER, SETTINGS).await
     }
 
-    /// A database of a server that runs already, through its socket and without a password.
+    /// Refers to a database on a server that is already running, reached through its socket without a
+    /// password.
     pub fn of(name: &str, socket: PathBuf, user: &str) -> TestDb {
         TestDb { name: name.to_owned(), socket, user: user.to_owned() }
     }
@@ -113,7 +115,7 @@ impl TestDb {
         Ok(TestDb { name, socket: server.socket.clone(), user: "root".to_owned() })
     }
 
-    /// Its address, epoch 1.
+    /// Returns the database's endpoint, with epoch 1.
     pub fn endpoint(&self) -> Endpoint {
         Endpoint {
             epoch: 1,
@@ -123,22 +125,23 @@ impl TestDb {
         }
     }
 
-    /// A store whose lease is always valid, in session 1.
+    /// Returns a store whose lease is always valid, in session 1.
     pub async fn store(&self) -> Result<Store, String> {
         self.store_with(Arc::new(|| Some(1))).await
     }
 
-    /// A store with a gate of its own.
+    /// Returns a store with a custom lease check.
     pub async fn store_with(&self, gate: Gate) -> Result<Store, String> {
         Store::connect(&self.endpoint(), 8, gate).await.map_err(|e| e.to_string())
     }
 
-    /// A bare connection, for looking and for doing what the product never does.
+    /// Opens a raw connection, for inspecting the database and for operations that the product never
+    /// performs.
     pub async fn connection(&self) -> Result<MySqlConnection, String> {
         self.endpoint().options().map_err(|e| e.to_string())?.connect().await.map_err(|e| e.to_string())
     }
 
-    /// Keeps everybody else from a table until the connection goes.
+    /// Locks a table against all other connections until the returned connection is dropped.
     pub async fn locked(&self, table: &str) -> Result<MySqlConnection, String> {
         let mut conn = self.connection().await?;
         let lock = AssertSqlSafe(format!("LOCK TABLES {table} WRITE"));
@@ -146,14 +149,14 @@ impl TestDb {
         Ok(conn)
     }
 
-    /// Runs SQL as it stands.
+    /// Executes raw SQL.
     pub async fn execute(&self, sql: &str) -> Result<(), String> {
         let mut conn = self.connection().await?;
         conn.execute(AssertSqlSafe(sql)).await.map_err(|e| format!("{sql}: {e}"))?;
         conn.close().await.map_err(|e| e.to_string())
     }
 
-    /// Rows as text, columns separated by `|`, NULL as `-`.
+    /// Returns the rows of a query as text, with columns separated by `|` and NULL as `-`.
     pub async fn rows(&self, sql: &str) -> Result<Vec<String>, String> {
         let mut conn = self.connection().await?;
         let rows = conn.fetch_all(AssertSqlSafe(sql)).await.map_err(|e| format!("{sql}: {e}"))?;
@@ -161,18 +164,18 @@ impl TestDb {
     }
 }
 
-/// Every statement of the crate, for the test that prepares them: name, text.
+/// Returns the name and SQL text of every statement in the crate, for the test that prepares them.
 pub fn statements() -> Vec<(String, String)> {
     crate::statements::all()
 }
 
-/// The statements of a role, and its privileges: table, privilege.
+/// Returns a role's statements, and its privileges as (table, privilege).
 #[allow(clippy::type_complexity)] // two plain lists
 pub fn role(role: AccessRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static str)>) {
     (crate::statements::of_role(role), crate::access::privileges(role))
 }
 
-/// The text protocol brings every value as text.
+/// Formats a row. The text protocol returns every value as text.
 fn text(row: &sqlx::mysql::MySqlRow) -> String {
     let cell = |i: usize| match row.try_get_raw(i) {
         Ok(value) if value.is_null() => "-".to_owned(),
@@ -193,13 +196,14 @@ fn start(settings: &[&str]) -> Result<Server, String> {
     let what = |what: &'static str| {
         move |e: std::io::Error| format!("{what}: {e} (is mariadb-server-core installed?)")
     };
-    // Short, because a socket's path is limited to 107 bytes.
-    let dir = tempfile::Builder::new().prefix("elpis-db").tempdir().map_err(what("temporary folder"))?.keep();
-    let root = std::fs::metadata(&dir).map_err(what("temporary folder"))?.uid() == 0;
+    // Use a short name, because socket paths are limited to 107 bytes.
+    let dir = tempfile::Builder::new().prefix("elpis-db").tempdir().map_err(what("temporary directory"))?.keep();
+    let root = std::fs::metadata(&dir).map_err(what("temporary directory"))?.uid() == 0;
     let data = dir.join("data");
     let socket = dir.join("s");
     let user: &[&str] = if root { &["--user=root"] } else { &[] };
-    // A server that starts removes temporary tables from its folder: those of others, too.
+    // Use a private TMPDIR: a starting server deletes all temporary tables in it, including those of other
+    // servers.
     let installed = Command::new("mariadb-install-db")
         .env("TMPDIR", &dir)
         .args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"])
@@ -235,9 +239,9 @@ fn start(settings: &[&str]) -> Result<Server, String> {
     Ok(Server { _babysitter: babysitter, socket })
 }
 
-/// Orders as tests and tools give them: in nobody's name.
+/// Helpers for tests and tools that execute commands without a real user.
 impl Store {
-    /// The order's result.
+    /// Executes a command and returns its result.
     pub async fn ordered<C: Order>(&self, w: &Writer, command: &C, now: i64) -> Result<C::Done, CommitError> {
         let number = u128::from(NEXT.fetch_add(1, Ordering::Relaxed)) << 64 | u128::from(std::process::id());
         let by = By {
@@ -250,7 +254,8 @@ impl Store {
         Ok(self.order(w, &by, command, now).await?.done)
     }
 
-    /// An agent with modules; one of that name is returned with them. The server clock is its last contact.
+    /// Creates an agent with modules. If an agent of that name exists, it is returned with these modules
+    /// added. The agent's last contact is used as the server time.
     pub async fn create_agent(
         &self,
         w: &Writer,
@@ -264,7 +269,7 @@ impl Store {
         }
     }
 
-    /// Modules of an agent; one of that name is returned as it stands.
+    /// Creates modules of an agent. A module whose name already exists is returned unchanged.
     pub async fn create_modules(
         &self,
         w: &Writer,
@@ -278,13 +283,13 @@ impl Store {
         }
     }
 
-    /// Adds a check; one of that name in that agent is returned as it stands.
+    /// Adds a check. If the agent already has a check of that name, it is returned unchanged.
     pub async fn add_check(&self, w: &Writer, check: &NewCheck, now: i64) -> Result<Module, CommitError> {
         let mut added = self.add_checks(w, std::slice::from_ref(check), now).await?;
         added.pop().ok_or_else(|| CommitError::NotDone(StoreError::Invalid("no check was given".to_owned())))
     }
 
-    /// Adds many.
+    /// Adds many checks.
     pub async fn add_checks(
         &self,
         w: &Writer,
@@ -309,7 +314,7 @@ impl Store {
         self.ordered(w, &DeleteAgent(agent), now).await
     }
 
-    /// Has a network check run once.
+    /// Forces one run of a network check.
     pub async fn force_run(&self, w: &Writer, module: ModuleId) -> Result<(), CommitError> {
         self.ordered(w, &RunCheck(module), 0).await
     }
@@ -317,5 +322,5 @@ impl Store {
 
 fn not_made(made: Option<Result<Made, StoreError>>) -> CommitError {
     let error = made.and_then(Result::err);
-    CommitError::NotDone(error.unwrap_or_else(|| StoreError::Invalid("something else was made".to_owned())))
+    CommitError::NotDone(error.unwrap_or_else(|| StoreError::Invalid("the result has an unexpected type".to_owned())))
 }

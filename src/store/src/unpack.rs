@@ -1,11 +1,12 @@
-//! Values of modules out of their agents' rows, for programs that look for them in the modules' own.
+//! Copies module values from the agents' contact rows back to the modules' state rows, where older versions
+//! expect them.
 
 use crate::batch::fenced;
 use crate::statements::statements;
 use crate::{CommitError, Store, Writer};
 
 statements! {
-    /// As the view `tagent_status` reads them.
+    /// Decodes the values in the same way as the view `tagent_status`.
     UNPACK = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (shard SMALLINT UNSIGNED PATH '$')) j \
         STRAIGHT_JOIN tagent a ON a.shard=j.shard \
         STRAIGHT_JOIN tagent_contact v ON v.id_agent=a.id_agent AND v.server_type IN (11, 12) \
@@ -18,13 +19,14 @@ statements! {
 }
 
 impl Store {
-    /// Writes the last values of these shards' modules into the modules' own rows; says how many.
+    /// Writes the last values of these shards' modules to their state rows. Returns the number of rows
+    /// updated.
     pub async fn unpack_values(&self, w: &Writer, shards: &[u16]) -> Result<u64, CommitError> {
         if shards.is_empty() {
             return Ok(0);
         }
         let shards = serde_json::Value::from(shards.to_vec()).to_string();
-        Ok(fenced!(self, w, "moving values into rows of their own", |c| {
+        Ok(fenced!(self, w, "unpacking module values", |c| {
             Ok(sqlx::query(UNPACK).bind(&shards).execute(&mut *c).await?.rows_affected())
         })?)
     }

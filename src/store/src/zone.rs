@@ -1,4 +1,4 @@
-//! What local times mean: the cluster's time zone, or the machine's where none is chosen.
+//! The time zone for local times: the cluster's, or the machine's if none is configured.
 
 use crate::load::{SETTINGS, settings};
 use crate::pool::run;
@@ -8,13 +8,13 @@ use elpis_monitor::time::offset_at;
 use jiff::tz::TimeZone;
 use sqlx::mysql::MySqlConnection;
 
-/// The zone of local times.
+/// Returns the time zone for local times.
 pub fn zone(settings: &Settings) -> TimeZone {
     let chosen = Some(settings.timezone.as_str()).filter(|name| !name.is_empty());
     chosen.and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(TimeZone::system)
 }
 
-/// Offset of local time to UTC in seconds at a Unix time.
+/// Returns the offset of local time from UTC at a Unix time, in seconds.
 pub fn local_offset_s(settings: &Settings, now: i64) -> i64 {
     offset_at(&zone(settings), now)
 }
@@ -25,7 +25,7 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<TimeZone, sqlx::Erro
 }
 
 impl Store {
-    /// The cluster's time zone.
+    /// Returns the cluster's time zone.
     pub async fn time_zone(&self) -> Result<TimeZone, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the time zone", |c| Ok(read(c).await?))

@@ -1,4 +1,4 @@
-//! The statements of a batch, in the one order all writers keep.
+//! The statements of a batch, executed in the same order by all writers.
 
 use super::{AgentSeen, Batch, ModuleSeen, Row, Stop, known_key};
 use crate::StoreError;
@@ -20,7 +20,7 @@ statements! {
         last_slot, packed) VALUES (?,?,?,?,?,?,?,?,?)";
     REPORTED = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
-    /// The list comes first in the join and in key order: so are the locks.
+    /// The list is first in the join and sorted by key, so the rows are locked in key order.
     AGENTS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
         lr BIGINT PATH '$.r', av VARCHAR(255) PATH '$.v', os SMALLINT UNSIGNED PATH '$.o', \
         ov VARCHAR(255) PATH '$.w', iv INT UNSIGNED PATH '$.n', ad VARCHAR(255) PATH '$.a', \
@@ -31,7 +31,7 @@ statements! {
         a.os_version=COALESCE(v.ov, a.os_version), a.`interval`=COALESCE(v.iv, a.`interval`), \
         a.address=COALESCE(v.ad, a.address), a.id_parent=COALESCE(v.pa, a.id_parent), \
         a.timezone_offset=COALESCE(v.tz, a.timezone_offset), a.disabled=COALESCE(v.di, a.disabled)";
-    /// The same where nothing but these times changed, as with nearly every report.
+    /// A cheaper form of [`AGENTS`] for when only the contact times changed, as with nearly every report.
     HEARD = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
         lr BIGINT PATH '$.r')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         SET a.last_contact=GREATEST(a.last_contact, v.lc), a.last_remote_contact=GREATEST(a.last_remote_contact, v.lr)";
@@ -43,7 +43,7 @@ statements! {
         m.module_interval=COALESCE(v.iv, m.module_interval), m.min_warning=COALESCE(v.wl, m.min_warning), \
         m.max_warning=COALESCE(v.wu, m.max_warning), m.min_critical=COALESCE(v.cl, m.min_critical), \
         m.max_critical=COALESCE(v.cu, m.max_critical)";
-    /// Before the agents' rows change: checks whose slots the change moves.
+    /// Records the checks whose slots an agent update moves. Must run before the agent rows are updated.
     RESCHEDULE = "INSERT INTO trun_schedule (id_agent_module, utimestamp, interval_s) \
         SELECT m.id_agent_module, ?, IF(COALESCE(v.di, a.disabled)=1 OR m.disabled=1, 0, IF(m.module_interval>0, \
         m.module_interval, IF(COALESCE(v.iv, a.`interval`)>0, COALESCE(v.iv, a.`interval`), 300))) \
@@ -62,7 +62,7 @@ statements! {
         AND event_type='going_unknown'";
 }
 
-/// A batch in key order, computed once for all attempts.
+/// A batch sorted in key order, computed once for all attempts.
 pub(super) struct Prepared<'a> {
     b: &'a Batch,
     now: i64,
@@ -73,12 +73,12 @@ pub(super) struct Prepared<'a> {
     states: Vec<StateRow<'a>>,
     contacts: Vec<(AgentId, u8, &'a Contact, &'a [u8])>,
     counts: Vec<(AgentId, Counts)>,
-    /// Their statement, they as JSON, and how many.
+    /// The agent updates: the statement, its JSON argument and the number of agents.
     agents: Option<(&'static str, String, usize)>,
     reschedules: bool,
     modules: Option<String>,
     unforce: Vec<ModuleId>,
-    /// Rows of the ledger: by whom, and what.
+    /// The run history rows: writer name and executions.
     runs: Vec<(String, crate::ledger::Packed)>,
     missed: &'a crate::info::Missed,
 }
@@ -209,8 +209,9 @@ impl<'a> Prepared<'a> {
             }
             let found = sqlx::query(*statement).bind(json).execute(&mut *c).await?.rows_affected();
             if !self.b.reports.is_empty() && found < *agents as u64 && !self.are_reported_there(c).await? {
-                // Deleted, and its change has not been read yet: the report has to make it anew.
-                return Err(StoreError::NotFound("agent of a report".to_owned()).into());
+                // The agent was deleted, and the change has not been read yet. The report must create the
+                // agent again.
+                return Err(StoreError::NotFound("agent for one of the reports".to_owned()).into());
             }
         }
         if let Some(json) = &self.modules {
@@ -224,7 +225,7 @@ impl<'a> Prepared<'a> {
         Ok(())
     }
 
-    /// All agents that reports came of.
+    /// Returns whether all agents that sent reports still exist.
     async fn are_reported_there(&self, c: &mut MySqlConnection) -> Result<bool, Stop> {
         let reported = self.b.agents.iter().filter(|seen| !seen.of_check).map(|seen| seen.agent.0);
         let reported: BTreeSet<u32> = reported.collect();
@@ -254,7 +255,8 @@ impl<'a> Prepared<'a> {
     }
 }
 
-/// The writer's own runs, then those that servers of other nodes made for it. Names stay unique with the writer's in them.
+/// Returns the run history rows: the writer's own runs, then those that servers on other nodes ran for it.
+/// Each name includes the writer's name, which keeps it unique.
 fn runs(b: &Batch, list: bool) -> Vec<(String, crate::ledger::Packed)> {
     let Some(flush) = &b.flush else { return Vec::new() };
     let own = (b.writer.name.clone(), crate::ledger::Packed::new(&flush.executions, list));
@@ -264,13 +266,13 @@ fn runs(b: &Batch, list: bool) -> Vec<(String, crate::ledger::Packed)> {
     std::iter::once(own).chain(others).collect()
 }
 
-/// Characters of a stored text value.
+/// Maximum length of a stored text value, in characters.
 const MAX_TEXT: usize = 1 << 20;
 
-/// A state, and whose it is.
+/// A module state with its module and agent.
 pub(crate) type StateRow<'a> = (ModuleId, AgentId, &'a ModuleState);
 
-/// State rows, in key order.
+/// Writes state rows, which must be sorted by key.
 pub(crate) async fn states(c: &mut MySqlConnection, states: &[StateRow<'_>]) -> Result<(), sqlx::Error> {
     STATES
         .run(
@@ -304,7 +306,7 @@ pub(crate) async fn states(c: &mut MySqlConnection, states: &[StateRow<'_>]) -> 
         .await
 }
 
-/// Differences of counters, in key order.
+/// Applies counter deltas, which must be sorted by key.
 pub(crate) async fn counts(c: &mut MySqlConnection, counts: &[(AgentId, Counts)]) -> Result<(), sqlx::Error> {
     let small = |n: i64| i32::try_from(n).unwrap_or(if n < 0 { i32::MIN } else { i32::MAX });
     COUNTS
@@ -329,7 +331,8 @@ pub(crate) async fn counts(c: &mut MySqlConnection, counts: &[(AgentId, Counts)]
         .await
 }
 
-/// Events in order; one that validates earlier ones sees those before it in the batch too.
+/// Inserts events in order. An event that validates earlier events also validates those before it in the same
+/// batch.
 pub(crate) async fn events(c: &mut MySqlConnection, events: &[Event]) -> Result<(), sqlx::Error> {
     let validation::Validations { of_events, modules, agents } = validation::validations(events);
     for (agent, time) in agents {

@@ -1,4 +1,4 @@
-//! After how long numbers are thinned out: an operator's choice in `tconfig`.
+//! Downsampling settings, stored in `tconfig`.
 
 use crate::batch::Stop;
 use crate::command::{Act, Applied, Command, Touched};
@@ -7,12 +7,12 @@ use crate::statements::statements;
 use crate::{Store, StoreError};
 use sqlx::mysql::MySqlConnection;
 
-/// Longest choice: a hundred years.
+/// Maximum number of days: a hundred years.
 const LONGEST: u32 = 36_500;
-/// Hours of the longest step. A module that is silent for longer than a day is drawn as silent.
+/// Maximum step, in hours. Graphs show a module as having no data when it has no sample for more than a day.
 const WIDEST: u32 = 24;
 
-/// Also read by the worker.
+/// Reads the settings. The worker uses this statement too.
 pub(crate) const CHOSEN: &str = "SELECT token, value FROM tconfig WHERE token IN ('days_compact', 'step_compact', 'days_purge', \
     'history_db_enabled', 'history_db_paused', 'history_db_hold_numbers')";
 
@@ -21,18 +21,18 @@ statements! {
         ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
-/// When old numbers are thinned out, and what else decides on it.
+/// The downsampling settings, and the other settings that affect downsampling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {
-    /// Days after which numbers are thinned out (`days_compact`); 0 = never.
+    /// The age in days at which numeric samples are downsampled (`days_compact`); 0 = never.
     pub days: u32,
-    /// Hours that a few rows stand for (`step_compact`).
+    /// The step in hours: the interval that is reduced to a few rows (`step_compact`).
     pub step_h: u32,
-    /// Days after which numbers are deleted; 0 = never.
+    /// The retention of numeric samples, in days; 0 = forever.
     pub(super) kept: u32,
-    /// They move to a history database.
+    /// Whether numeric samples are archived to a history database.
     pub(super) move_away: bool,
-    /// Samples before this Unix time are under the retention hold and stay as they are.
+    /// Samples before this Unix time are under the retention hold and stay unchanged.
     pub(super) held_before: i64,
 }
 
@@ -48,19 +48,19 @@ impl Default for Compaction {
     }
 }
 
-/// Why no numbers are thinned out.
+/// The reason why no samples are downsampled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionOff {
-    /// Nobody wants it.
+    /// Downsampling is disabled.
     Chosen,
-    /// They are deleted before they are old enough.
+    /// Samples are deleted before they are old enough to be downsampled.
     DeletedBefore,
-    /// They move to the history database.
+    /// Samples are archived to the history database instead.
     MoveAway,
 }
 
 impl Compaction {
-    /// Whether something keeps it from working.
+    /// Returns the reason why downsampling does not run, if any.
     pub fn off(&self) -> Option<CompactionOff> {
         match self {
             Compaction { days: 0, .. } | Compaction { step_h: 0, .. } => Some(CompactionOff::Chosen),
@@ -92,33 +92,33 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<Compaction, sqlx::Er
 }
 
 impl Store {
-    /// What is chosen.
+    /// Returns the downsampling settings.
     pub async fn compaction(&self) -> Result<Compaction, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading when numbers are thinned out", |c| Ok(read(c).await?))
+        run!(conn, "reading the downsampling settings", |c| Ok(read(c).await?))
     }
 }
 
-/// Chooses after how many days numbers are thinned out, and how many hours a few rows stand for.
+/// The command that sets the age at which numeric samples are downsampled, and the step.
 #[derive(Clone, Copy, Debug)]
 pub struct SetCompaction {
-    /// Days; 0 = never.
+    /// The age in days; 0 = never.
     pub days: u32,
-    /// Hours.
+    /// The step in hours.
     pub step_h: u32,
 }
 
 impl Command for SetCompaction {
     type Done = ();
-    const DOING: &'static str = "choosing when numbers are thinned out";
+    const DOING: &'static str = "saving the downsampling settings";
 
     fn check(&self) -> Result<(), StoreError> {
         if self.days > LONGEST {
-            let text = format!("{} days are more than {LONGEST}; 0 thins nothing out", self.days);
+            let text = format!("{} days exceeds the maximum of {LONGEST}; use 0 to disable downsampling", self.days);
             return Err(StoreError::Invalid(text));
         }
         if !(1..=WIDEST).contains(&self.step_h) {
-            let text = format!("a step of {} hours is not possible; choose 1 to {WIDEST}", self.step_h);
+            let text = format!("invalid step of {} hours; use 1 to {WIDEST}", self.step_h);
             return Err(StoreError::Invalid(text));
         }
         Ok(())
@@ -127,8 +127,8 @@ impl Command for SetCompaction {
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
         let before = read(c).await?;
         let lines = [
-            ("thinned out after days", before.days, self.days),
-            ("hours of a step", before.step_h, self.step_h),
+            ("downsample after (days)", before.days, self.days),
+            ("step (hours)", before.step_h, self.step_h),
         ];
         let changes: Vec<_> = lines
             .into_iter()
@@ -143,7 +143,7 @@ impl Command for SetCompaction {
         let touched = Touched {
             kind: "setting".to_owned(),
             id: 0,
-            name: "when old numbers are thinned out".to_owned(),
+            name: "downsampling".to_owned(),
             of: String::new(),
             act: Act::Changed,
             changes,

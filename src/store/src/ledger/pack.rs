@@ -1,11 +1,12 @@
-//! Executions of one flush as bytes: version, then pairs of variable-length numbers in order.
+//! The binary encoding of one flush's executions: a version byte, then a pair of delta-encoded varints for
+//! each execution, in sorted order.
 
 use elpis_monitor::ModuleId;
 
-/// Version of the packed list.
+/// The version of the encoding.
 const VERSION: u8 = 1;
 
-/// A flush's executions, packed.
+/// The encoded executions of a flush.
 pub(crate) struct Packed {
     pub(crate) executions: u32,
     pub(crate) first_slot: i64,
@@ -14,7 +15,7 @@ pub(crate) struct Packed {
 }
 
 impl Packed {
-    /// Packs; without the list (`list` off) the count and the range of slots stay.
+    /// Encodes executions. If `include_list` is false, only their count and the range of slots are stored.
     pub(crate) fn new(executions: &[(ModuleId, i64)], list: bool) -> Packed {
         let mut sorted = executions.to_vec();
         sorted.sort_unstable();
@@ -25,7 +26,7 @@ impl Packed {
             let (mut module, mut slot) = (0u32, 0i64);
             for (m, s) in &sorted {
                 put(&mut bytes, u64::from(m.0.wrapping_sub(module)));
-                // Slots go up and down: the sign moves to the lowest bit.
+                // Slot deltas can be negative, so use zigzag encoding.
                 let step = s.wrapping_sub(slot);
                 put(&mut bytes, ((step << 1) ^ (step >> 63)) as u64);
                 (module, slot) = (m.0, *s);
@@ -40,7 +41,7 @@ impl Packed {
     }
 }
 
-/// Unpacks; `None` when the bytes are torn or of another version.
+/// Decodes executions. Returns `None` if the data is truncated or has an unknown version.
 pub(crate) fn unpack(bytes: &[u8]) -> Option<Vec<(ModuleId, i64)>> {
     let Some((version, mut rest)) = bytes.split_first() else { return Some(Vec::new()) };
     if *version != VERSION {

@@ -1,4 +1,4 @@
-//! Months of samples: partitions of `tagent_data`, made ahead, dropped whole.
+//! The monthly partitions of `tagent_data`, which are created in advance and dropped whole.
 
 use crate::StoreError;
 use crate::error::LOCK_WAIT;
@@ -7,15 +7,17 @@ use sqlx::{AssertSqlSafe, Executor};
 use std::ops::Range;
 use std::time::Duration;
 
-/// Months made beyond the current one, so that the last partition never fills.
+/// Number of months created beyond the current one, so that the catch-all partition stays empty.
 const AHEAD: i64 = 2;
 
-/// Statements hold the table for moments; what holds it for a second is a reader that stays.
+/// Maximum number of retries. Normal statements lock the table only briefly, so a lock that lasts a second
+/// belongs to a long-running reader.
 const TRIES: u32 = 10;
-/// A partition with this name is there already, or is not there: another one's statement came first.
+/// Error numbers for a partition that already exists or no longer exists, because a concurrent statement ran
+/// first.
 const SAME_NAME: u16 = 1517;
 const NO_SUCH: u16 = 1507;
-/// Rows of two months that are copied in moments.
+/// Maximum number of rows in two partitions that are merged, so that copying them is quick.
 const FEW: i64 = 1000;
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -23,21 +25,23 @@ pub(crate) const LIST: &str = "SELECT partition_name, COALESCE(CAST(NULLIF(parti
     FROM information_schema.partitions WHERE table_schema=DATABASE() AND table_name='tagent_data' \
     AND partition_name IS NOT NULL ORDER BY partition_ordinal_position";
 
-/// (name, first second that is not in it; 0 = the last one) in order.
+/// Returns the partitions in order, as (name, exclusive end in Unix seconds). The catch-all partition has the
+/// end 0.
 pub(crate) async fn list(c: &mut MySqlConnection) -> Result<Vec<(String, i64)>, StoreError> {
     Ok(sqlx::query_as(LIST).fetch_all(&mut *c).await?)
 }
 
-/// Makes the months ahead. Used by a migration and by the purge.
+/// Creates the upcoming partitions. Used by migrations and by the purge.
 pub(crate) async fn ahead(c: &mut MySqlConnection, now: i64) -> Result<(), StoreError> {
     let months = list(c).await?;
     keep(c, &months, now, None).await.map(|_| ())
 }
 
-/// Makes missing months up to two ahead, drops those that are entirely within `expired`. Returns how many were dropped.
+/// Creates missing partitions up to two months ahead and drops those entirely within `expired`. Returns the
+/// number dropped.
 ///
-/// Never waits in the queue of the table: all writers would stand behind it. A reader that stays makes it give up; then
-/// nothing happens until the next call.
+/// Never queues for the table's lock, because all writers would be blocked behind it. If a long-running
+/// reader holds the lock, this gives up until the next call.
 pub(crate) async fn keep(
     c: &mut MySqlConnection,
     months: &[(String, i64)],
@@ -54,7 +58,8 @@ pub(crate) async fn keep(
             }
             Err((Some(LOCK_WAIT), _)) => {
                 tracing::info!(
-                    "the table of samples is in use; months are looked at again at the next purge"
+                    "the sample table is in use; partition maintenance is postponed until the next \
+                     purge"
                 );
                 break;
             }
@@ -67,12 +72,14 @@ pub(crate) async fn keep(
     Ok(dropped)
 }
 
-/// Makes the months that another database has and this one lacks, so that each row of it finds its month here.
+/// Creates the partitions that another database has and this one lacks, so that each of its rows has a
+/// matching partition here.
 pub(crate) async fn as_in(c: &mut MySqlConnection, other: &[(String, i64)]) -> Result<(), StoreError> {
     let mut tries = TRIES;
     while let Some(text) = lacking(&list(c).await?, other) {
         match alter(c, text).await.map_err(|error| (crate::error::number(&error), error)) {
-            // A reader, or the server's own statistics: moments. It may have been carried out all the same.
+            // A reader or the server's statistics thread holds the lock briefly. The statement may have taken
+            // effect anyway.
             Err((Some(LOCK_WAIT | SAME_NAME | NO_SUCH), _)) if tries > 0 => {
                 tries -= 1;
                 tokio::time::sleep(PAUSE).await;
@@ -83,8 +90,8 @@ pub(crate) async fn as_in(c: &mut MySqlConnection, other: &[(String, i64)]) -> R
     Ok(())
 }
 
-/// Joins months that end at or before `oldest` and hold next to nothing to the one after them. Unlike dropping them, that
-/// loses no row that comes in this moment. Returns how many are gone.
+/// Merges nearly empty partitions that end at or before `oldest` into their successors. Unlike dropping them,
+/// this cannot lose a row that is inserted concurrently. Returns the number of partitions removed.
 pub(crate) async fn join_empty(c: &mut MySqlConnection, oldest: i64) -> Result<u32, StoreError> {
     let mut joined = 0;
     loop {
@@ -96,7 +103,7 @@ pub(crate) async fn join_empty(c: &mut MySqlConnection, oldest: i64) -> Result<u
         }
         match alter(c, text).await {
             Ok(()) => joined += 1,
-            // In use, or somebody else was first: the next purge looks again.
+            // The table is in use, or a concurrent statement ran first. The next purge tries again.
             Err(error) if matches!(crate::error::number(&error), Some(LOCK_WAIT | SAME_NAME | NO_SUCH)) => {
                 return Ok(joined);
             }
@@ -105,11 +112,13 @@ pub(crate) async fn join_empty(c: &mut MySqlConnection, oldest: i64) -> Result<u
     }
 }
 
-/// Runs one statement on the months. The table's metadata lock is had at once or not at all; what InnoDB locks inside is
-/// waited for without a limit. `ALTER TABLE NOWAIT` would limit both: MariaDB 10.11 that gets no lock on its own tables
-/// of statistics, which its background thread holds now and then, stops between the old files and the new ones, and the
-/// whole table is gone ("doesn't exist in engine"). While it waits for those, all users of the table wait: moments, unless
-/// somebody reads MariaDB's own statistics with locks.
+/// Executes one partitioning statement. The table's metadata lock is acquired immediately or not at all, but
+/// InnoDB's internal locks are awaited without a timeout.
+///
+/// `ALTER TABLE NOWAIT` would limit both, which is unsafe. MariaDB's background thread occasionally locks the
+/// statistics tables. If MariaDB 10.11 fails to lock them, it aborts between the old and the new files, and
+/// the whole table is lost ("doesn't exist in engine"). While the statement waits for those locks, all users
+/// of the table wait too. The wait is brief unless a client reads MariaDB's statistics tables with locks.
 async fn alter(c: &mut MySqlConnection, text: String) -> Result<(), sqlx::Error> {
     let (innodb,): (u32,) = sqlx::query_as("SELECT CAST(@@SESSION.innodb_lock_wait_timeout AS UNSIGNED)")
         .fetch_one(&mut *c)
@@ -119,14 +128,14 @@ async fn alter(c: &mut MySqlConnection, text: String) -> Result<(), sqlx::Error>
     let back = format!("SET SESSION lock_wait_timeout=DEFAULT, SESSION innodb_lock_wait_timeout={innodb}");
     match c.execute(AssertSqlSafe(back)).await {
         Ok(_) => done.map(|_| ()),
-        // Nobody else may get a connection with these settings: this error ends it.
+        // The connection must not be reused with these settings. This error type closes it.
         Err(error) => {
-            Err(sqlx::Error::Protocol(format!("settings of a session were not set back: {error} ({done:?})")))
+            Err(sqlx::Error::Protocol(format!("failed to restore the session settings: {error} ({done:?})")))
         }
     }
 }
 
-/// PURE: the next statement, of numbers and names that were looked at.
+/// Returns the next maintenance statement, built only from numbers and validated names. Performs no I/O.
 fn next(months: &[(String, i64)], now: i64, expired: Option<&Range<i64>>) -> Option<String> {
     let (open, 0) = months.last()? else { return None };
     if !months.iter().all(|(name, _)| plain(name)) {
@@ -151,7 +160,8 @@ fn next(months: &[(String, i64)], now: i64, expired: Option<&Range<i64>>) -> Opt
     old.map(|(_, (name, _))| format!("ALTER TABLE tagent_data DROP PARTITION {name}"))
 }
 
-/// PURE: the statement that makes them, of numbers and names that were looked at.
+/// Returns the statement that creates the partitions of `other` that are missing here, built only from
+/// numbers and validated names. Performs no I/O.
 fn lacking(months: &[(String, i64)], other: &[(String, i64)]) -> Option<String> {
     let (open, 0) = months.last()? else { return None };
     let last = months.iter().map(|(_, end)| *end).max().unwrap_or(0);
@@ -168,7 +178,8 @@ fn lacking(months: &[(String, i64)], other: &[(String, i64)]) -> Option<String> 
     })
 }
 
-/// PURE: the statement that joins the first two, and the one that counts what they hold.
+/// Returns the statement that merges the first two partitions, and the query that counts their rows. Performs
+/// no I/O.
 fn joining(months: &[(String, i64)], oldest: i64) -> Option<(String, String)> {
     let [(first, end), (second, until), ..] = months else { return None };
     let old = *end > 0 && *until > 0 && *until <= oldest && plain(first) && plain(second);
@@ -190,7 +201,8 @@ fn plain(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
 }
 
-/// Months to make after the one that ends at `last` (0 = none yet): names `pYYYYMM`, ends in Unix seconds (UTC).
+/// Returns the partitions to create after the one that ends at `last` (0 = none yet), as names (`pYYYYMM`)
+/// and ends in Unix seconds (UTC).
 fn missing(last: i64, now: i64) -> Vec<(String, i64)> {
     let (year, month) = year_month(now.clamp(0, 253_402_300_799));
     let current = year * 12 + month - 1;
@@ -200,10 +212,10 @@ fn missing(last: i64, now: i64) -> Vec<(String, i64)> {
         .collect()
 }
 
-/// Days from 1970-01-01 to the first of month `m` (year * 12 + month - 1), in seconds.
+/// Returns the Unix time at which month `m` (year * 12 + month - 1) starts.
 fn first_second(m: i64) -> i64 {
     let (year, month) = (m.div_euclid(12), m.rem_euclid(12) + 1);
-    // Civil calendar by 400-year eras, March-based.
+    // Civil calendar algorithm with 400-year eras and years that start in March.
     let y = if month <= 2 { year - 1 } else { year };
     let era = y.div_euclid(400);
     let year_of_era = y - era * 400;
@@ -212,15 +224,15 @@ fn first_second(m: i64) -> i64 {
     (era * 146_097 + day_of_era - 719_468) * 86_400
 }
 
-/// First second of the month (UTC) of a time from 1970 on.
+/// Returns the start of the month (UTC) that contains `time`, which must not be before 1970.
 pub(crate) fn begin(time: i64) -> i64 {
     let (year, month) = year_month(time);
     first_second(year * 12 + month - 1)
 }
 
-/// Year and month of a time from 1970 on.
+/// Returns the year and month of `time`, which must not be before 1970.
 fn year_month(time: i64) -> (i64, i64) {
-    // A month is found by looking: never more than two steps from the estimate.
+    // Search from an estimate, which is never more than two months off.
     let mut m = 1970 * 12 + time.div_euclid(2_629_746);
     while first_second(m) > time {
         m -= 1;
@@ -251,7 +263,7 @@ mod tests {
         let next = |expired| next(&months, 1_795_000_000, Some(&expired));
         assert_eq!((super::next(&months, 1_795_000_000, None), next(i64::MIN..made[0].1 - 1)), (None, None));
         assert!(next(i64::MIN..made[1].1).is_some_and(|text| text.ends_with("DROP PARTITION p202611")));
-        // A month with held samples stays; later ones expire.
+        // A month with samples under the retention hold is kept; later ones expire.
         assert!(next(made[0].1 - 9..made[1].1).is_some_and(|text| text.ends_with("DROP PARTITION p202612")));
     }
 
@@ -267,7 +279,7 @@ mod tests {
         assert!(text.contains("INTO (PARTITION p3 VALUES LESS THAN (30), PARTITION pmax"), "{text}");
         assert_eq!(lacking(&other, &other), None);
 
-        // Both have to be old, and the last one is never joined.
+        // Both partitions must be old enough, and the catch-all partition is never merged.
         assert_eq!(joining(&other, 19), None);
         let (text, count) = joining(&other, 20).unwrap();
         assert!(text.ends_with("PARTITION p1, p2 INTO (PARTITION p2 VALUES LESS THAN (20))"), "{text}");

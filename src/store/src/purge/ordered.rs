@@ -1,5 +1,5 @@
-//! What an operator has deleted before its time: old samples and events of some modules. The order stands in `tconfig` until
-//! the job `purge` has carried it out, in small deletes that may be repeated.
+//! Manual purges: an operator deletes old samples and events of selected modules before their retention ends.
+//! The request is stored in `tconfig` until the `purge` job has executed it, in small idempotent deletes.
 
 use super::{DAY, Purged};
 use crate::batch::{Stop, fenced};
@@ -15,18 +15,18 @@ use sqlx::mysql::MySqlConnection;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Rows of a kind that are counted; more are "more than".
+/// Maximum number of rows counted for each data type. Larger counts are reported as "or more".
 pub const MOST_COUNTED: u64 = 1_000_000;
-/// Orders that wait, at most.
+/// Maximum number of pending requests.
 const WAITING: usize = 50;
-/// Modules looked up at once.
+/// Number of modules fetched per query.
 const MODULES: u32 = 200;
-/// Orders have so long in one run: the rest of the purge has its turn, too.
+/// Time limit for manual purges in one run, so that the rest of the purge also gets to run.
 const TIME: Duration = Duration::from_secs(900);
-/// The job that carries orders out.
+/// The job that executes the requests.
 const JOB: &str = "purge";
 
-/// Which modules: each value 0 stands for all.
+/// Builds a statement for the selected modules. A filter value of 0 matches all.
 macro_rules! of_modules {
     ($select:literal, $join:literal, $rest:literal) => {
         concat!(
@@ -50,7 +50,7 @@ macro_rules! of_events {
     };
 }
 
-/// Of the job.
+/// The statements that the job uses.
 pub(crate) mod job {
     use crate::statements::statements;
     statements! {
@@ -73,7 +73,7 @@ statements! {
     SET_ORDERS = "INSERT INTO tconfig (token, value) VALUES ('purge_orders', ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
-/// Whose data goes. Stored as JSON: fields are added, never changed.
+/// The selection of data to delete. Stored as JSON: fields may be added, but never changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PurgeOf {
@@ -84,10 +84,11 @@ pub struct PurgeOf {
 }
 
 impl PurgeOf {
-    /// What is older than so many days; `None` = of all.
+    /// Selects data older than `days`. A filter that is `None` matches all.
     ///
     /// # Errors
-    /// When it would be of everybody: [`crate::KeepDays`] says how long that is kept. When it would be all up to now.
+    /// If no filter is given, because [`crate::Retention`] controls the retention of all data. Also if `days`
+    /// is above 36,500, or 0, which would select everything up to now.
     pub fn new(
         agent: Option<AgentId>,
         group: Option<GroupId>,
@@ -96,12 +97,12 @@ impl PurgeOf {
         now: i64,
     ) -> Result<PurgeOf, StoreError> {
         if agent.is_none() && group.is_none() && module_type.is_none() {
-            let text = "say whose data is to go: an agent, a group or a module type. How long everybody's is kept is said by \
-                        `elpis database keep`";
+            let text = "specify an agent, a group or a module type whose data to delete. To set the retention of \
+             all data, use `elpis database retention`";
             return Err(StoreError::Invalid(text.to_owned()));
         }
         if !(1..=36_500).contains(&days) {
-            return Err(StoreError::Invalid(format!("{days} days are not possible; choose 1 to 36500")));
+            return Err(StoreError::Invalid(format!("invalid age of {days} days; use 1 to 36500")));
         }
         Ok(PurgeOf {
             agent: agent.map_or(0, |agent| agent.0),
@@ -112,26 +113,26 @@ impl PurgeOf {
     }
 }
 
-/// How much would go.
+/// The number of rows that a purge would delete.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PurgeCount {
-    /// Numbers.
+    /// The number of numeric samples.
     pub numbers: u64,
-    /// Texts.
+    /// The number of text samples.
     pub texts: u64,
-    /// Events.
+    /// The number of events.
     pub events: u64,
 }
 
 impl PurgeCount {
-    /// Of all kinds.
+    /// Returns the total number of rows.
     pub fn rows(&self) -> u64 {
         self.numbers + self.texts + self.events
     }
 
-    /// With its name, each kind of which there is something: `1200 numbers`.
+    /// Describes each nonzero count, for example `1200 numeric samples`.
     pub fn kinds(&self) -> Vec<String> {
-        let kinds = [("numbers", self.numbers), ("texts", self.texts), ("events", self.events)];
+        let kinds = [("numeric samples", self.numbers), ("text samples", self.texts), ("events", self.events)];
         let said = |(name, rows): (&str, u64)| match rows {
             0 => None,
             MOST_COUNTED => Some(format!("{MOST_COUNTED} or more {name}")),
@@ -141,20 +142,20 @@ impl PurgeCount {
     }
 }
 
-/// Orders that were given.
+/// The queue of purge requests.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Orders {
-    /// Number of the last one.
+    /// The sequence number of the latest request.
     last: u64,
     waiting: Vec<(u64, PurgeOf)>,
 }
 
-/// What the job remembers.
+/// The job's saved progress.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Done {
-    /// Orders up to this one are carried out.
+    /// The sequence number of the last completed request.
     done: u64,
 }
 
@@ -162,7 +163,7 @@ fn parse<T: Default + for<'a> Deserialize<'a>>(text: Option<String>) -> Result<T
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(T::default()) };
     serde_json::from_str(&text).map_err(|error| {
         StoreError::Invalid(format!(
-            "what is to be deleted by order cannot be read ({error}); look at tconfig, purge_orders"
+            "cannot read the pending purge requests ({error}); check purge_orders in the table tconfig"
         ))
     })
 }
@@ -181,12 +182,12 @@ macro_rules! bound {
 }
 
 impl Store {
-    /// Counts what an order would delete.
+    /// Counts the rows that a purge would delete.
     pub async fn count_purge(&self, of: &PurgeOf) -> Result<PurgeCount, StoreError> {
         let mut conn = self.acquire().await?;
         let mut counted = [0; 3];
         for (rows, sql) in counted.iter_mut().zip([COUNT_NUMBERS, COUNT_TEXTS, COUNT_EVENTS]) {
-            *rows = run!(conn, "counting what would be deleted", |c| {
+            *rows = run!(conn, "counting the rows to delete", |c| {
                 let row = bound!(sql, of).bind(of.before).bind(MOST_COUNTED).fetch_one(&mut *c).await?;
                 Ok(crate::columns::Reader::new(&row).take::<i64>()?.unsigned_abs())
             })?;
@@ -195,12 +196,12 @@ impl Store {
         Ok(PurgeCount { numbers, texts, events })
     }
 
-    /// Carries out what operators ordered.
+    /// Executes the pending purge requests.
     pub(super) async fn purge_ordered(&self, w: &Writer, purged: &mut Purged) -> Result<(), CommitError> {
         let until = Instant::now() + TIME;
         let failed = CommitError::NotDone;
         let mut conn = self.acquire().await.map_err(failed)?;
-        let orders: Option<String> = run!(conn, "reading what is to be deleted", |c| {
+        let orders: Option<String> = run!(conn, "reading purge requests", |c| {
             Ok(sqlx::query_scalar(job::ORDERS).fetch_optional(&mut *c).await?)
         })
         .map_err(failed)?;
@@ -214,7 +215,7 @@ impl Store {
                 return Ok(());
             }
             let memory = serde_json::to_string(&Done { done: *number }).unwrap_or_default();
-            let noted: Result<(), Stop> = fenced!(self, w, "noting what was deleted", |c| {
+            let noted: Result<(), Stop> = fenced!(self, w, "saving the purge progress", |c| {
                 sqlx::query(REMEMBER).bind(w.job()).bind(&memory).execute(&mut *c).await?;
                 Ok(())
             });
@@ -223,7 +224,7 @@ impl Store {
         Ok(())
     }
 
-    /// One order; `false` = the time is over before its end.
+    /// Executes one request. Returns `false` if a limit was reached before it finished.
     async fn purge_of(
         &self,
         w: &Writer,
@@ -234,7 +235,7 @@ impl Store {
         let mut after = 0_u32;
         loop {
             let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
-            let modules: Vec<u32> = run!(conn, "reading whose data is to go", |c| {
+            let modules: Vec<u32> = run!(conn, "finding the modules to purge", |c| {
                 let rows = bound!(job::CHOSEN, of).bind(after).bind(MODULES).fetch_all(&mut *c).await?;
                 Ok(rows
                     .iter()
@@ -261,22 +262,22 @@ impl Store {
     }
 }
 
-/// Has old samples and events of some modules deleted.
+/// The command that requests the deletion of old samples and events of selected modules.
 #[derive(Clone, Debug)]
 pub struct OrderPurge {
-    /// Whose, and how old.
+    /// The modules and the age of the data to delete.
     pub of: PurgeOf,
-    /// The same in words, for the audit: `agent web-1`.
+    /// A description of the selection for the audit log, such as `agent web-1`.
     pub whose: String,
-    /// Days, for the audit.
+    /// The minimum age in days, for the audit log.
     pub days: u32,
-    /// What was counted before.
+    /// The row counts determined beforehand.
     pub counted: PurgeCount,
 }
 
 impl Command for OrderPurge {
     type Done = ();
-    const DOING: &'static str = "ordering a purge";
+    const DOING: &'static str = "requesting a purge";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
         let orders: Option<String> = sqlx::query_scalar(WAITING_ORDERS).fetch_optional(&mut *c).await?;
@@ -288,7 +289,8 @@ impl Command for OrderPurge {
         orders.waiting.retain(|(number, _)| *number > known.done);
         if orders.waiting.len() >= WAITING {
             let text = format!(
-                "{WAITING} orders wait to be carried out already; `elpis job list` shows how the job {JOB} goes"
+                "{WAITING} purge requests are already pending; check the status of the {JOB} job with \
+                 `elpis job list`"
             );
             return Err(StoreError::Taken(text).into());
         }

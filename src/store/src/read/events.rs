@@ -1,4 +1,4 @@
-//! What happened, as people search for it: events of the main database, and old ones of the history database.
+//! Event search, across the main database and the archived events in the history database.
 
 use super::*;
 use crate::history::old;
@@ -19,7 +19,7 @@ statements! {
     NEWEST_EVENT = "SELECT MAX(id_event) FROM tevent";
     EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, COALESCE(a.alias, ''), COALESCE(m.name, ''), ",
         of_event!(), "LEFT JOIN tagent a ON a.id_agent=e.id_agent LEFT JOIN tagent_module m ON m.id_agent_module=e.id_agent_module ");
-    /// Of the history database, which knows no names.
+    /// The query for the history database, which has no agent or module names.
     OLD_EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, '', '', ", of_event!());
     NAMES = "SELECT v.agent, v.module, COALESCE(a.alias, ''), COALESCE(m.name, '') FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (agent INT UNSIGNED PATH '$[0]', module INT UNSIGNED PATH '$[1]')) v LEFT JOIN tagent a ON a.id_agent=v.agent \
@@ -28,119 +28,120 @@ statements! {
         (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tevent_note n ON n.id_event=v.id ORDER BY n.id_note";
 }
 
-/// Which events.
+/// A filter for events.
 #[derive(Clone, Debug, Default)]
 pub struct EventFilter {
-    /// Of this agent.
+    /// Only events of this agent.
     pub agent: Option<AgentId>,
-    /// Of this module.
+    /// Only events of this module.
     pub module: Option<ModuleId>,
     /// One of [`EVENT_KINDS`]; empty = any.
     pub kind: String,
     /// One of [`EVENT_SEVERITIES`]; empty = any.
     pub severity: String,
-    /// This is in its text; empty = anything. It is looked for among the newest 200,000 events.
+    /// A substring of the event text; empty = any. Only the newest 200,000 events are searched.
     pub search: String,
-    /// Older than this event (the last one of the page before).
+    /// Only events older than the one with this id, which is the last of the previous page.
     pub before: Option<u64>,
-    /// At most so many; 0 = 100.
+    /// The maximum number of events; 0 = 100.
     pub limit: u32,
 }
 
-/// Severities by the words that people see, with their numbers.
+/// The severity names that users see, each with its stored numbers.
 pub const EVENT_SEVERITIES: [(&str, &str); 5] =
     [("critical", "4,6"), ("warning", "3"), ("minor", "5"), ("normal", "2"), ("notice", "0,1")];
-/// Kinds of events by the words that people see, with their types.
+/// The event categories that users see, each with its stored event types.
 pub const EVENT_KINDS: [(&str, &str); 4] = [
     ("states", "going_unknown,going_up_critical,going_up_warning,going_down_warning,going_down_normal"),
     ("alerts", "alert_fired,alert_recovered,alert_ceased,alert_held,alert_manual_validation"),
     ("cluster", "system"),
     ("agents", "new_agent,error,configuration_change"),
 ];
-/// Longest wait for old events: the command line gives up an answer after three seconds.
+/// Timeout for reading archived events. The CLI stops waiting for a response after three seconds.
 const SOON: Duration = Duration::from_secs(2);
-/// Among so many events a rare one is looked for.
+/// Number of events that a search scans at most.
 const SEARCHED: u64 = 200_000;
 
-/// An event as shown.
+/// An event as displayed.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[allow(missing_docs)] // as in `elpis_monitor::Event`
 pub struct EventRow {
     pub id: u64,
     pub agent: AgentId,
     pub module: ModuleId,
-    /// Empty when the agent is gone, or there is none.
+    /// The agent's alias; empty if the agent was deleted or the event has none.
     pub agent_alias: String,
-    /// Empty when the module is gone, or there is none.
+    /// The module's name; empty if the module was deleted or the event has none.
     pub module_name: String,
     pub group: GroupId,
     pub event_type: String,
     pub severity: u8,
-    /// 0 new, 1 validated, 2 in process.
+    /// The status: 0 = new, 1 = validated, 2 = in progress.
     pub status: u8,
     pub utimestamp: i64,
     pub ack_utimestamp: i64,
     pub text: String,
     pub data: String,
-    /// State of the module.
+    /// The status of the module.
     pub module_status: Status,
-    /// What people say of it, oldest first.
+    /// The users' notes, oldest first.
     pub notes: Vec<EventNote>,
-    /// It is in the history database alone: nobody can say anything of it any more.
+    /// Whether the event exists only in the history database, where it can no longer be changed or annotated.
     pub moved: bool,
 }
 
-/// Events of both databases.
+/// Events from both databases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventList {
-    /// The newest first.
+    /// The events, newest first.
     pub rows: Vec<EventRow>,
-    /// The main database did not have them all: the history database was asked.
+    /// Whether the history database was queried because the main database did not have all the events.
     pub went_back: bool,
-    /// It cannot be reached, and old ones may be missing.
+    /// Whether the history database is unreachable, so that old events may be missing.
     pub away: bool,
 }
 
-/// What somebody says of an event.
+/// A user's note on an event.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct EventNote {
-    /// Who.
+    /// The name of the user.
     pub user: String,
-    /// When, Unix seconds.
+    /// When the note was written, in Unix seconds.
     pub at: i64,
-    /// What.
+    /// The text of the note.
     pub note: String,
 }
 
-/// Each filter has a text of its own, so that each finds its key.
+/// Each filter has its own SQL text, so that it can use its own index.
 const EVENT_TAILS: [&str; 3] = [
     "WHERE e.id_event<? ORDER BY e.id_event DESC LIMIT ?",
     "WHERE e.id_agent=? AND e.id_event<? ORDER BY e.id_event DESC LIMIT ?",
     "WHERE e.id_agent_module=? AND e.id_event<? ORDER BY e.id_event DESC LIMIT ?",
 ];
 
-/// Their key is the event: what is rare ends at the oldest one that is looked at.
+/// The search conditions. The scan uses the event id, and its lower bound ends the search for rare matches.
 const FOUND_EVENTS: &str = "WHERE e.id_event<? AND e.id_event>=? AND (?=0 OR e.id_agent=?) AND (?=0 OR e.id_agent_module=?) \
     AND (?='' OR FIND_IN_SET(e.severity, ?)) AND (?='' OR FIND_IN_SET(e.event_type, ?)) AND e.event LIKE ? ORDER BY e.id_event DESC LIMIT ?";
 
-/// Texts that are put together here.
+/// Returns the SQL texts that this file builds at run time.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts() -> Vec<String> {
     EVENT_TAILS.iter().chain([&FOUND_EVENTS]).map(|tail| format!("{EVENTS}{tail}")).collect()
 }
 
-/// What is stored for a word that people use; empty = anything.
+/// Maps a user-facing name to its stored values. An empty name matches anything.
 fn stored(what: &str, word: &str, known: &[(&str, &'static str)]) -> Result<&'static str, StoreError> {
     match known.iter().find(|(known, _)| *known == word) {
         None if !word.is_empty() => {
             let words: Vec<&str> = known.iter().map(|(word, _)| *word).collect();
-            Err(StoreError::Invalid(format!("there is no {what} {word:?}; there are {}", words.join(", "))))
+            Err(StoreError::Invalid(format!("unknown {what} {word:?}; valid values are {}", words.join(", "))))
         }
         found => Ok(found.map_or("", |(_, stored)| *stored)),
     }
 }
 
-/// Rare ones. `newest`: the number of the newest event of another database.
+/// Searches events by severity, category or text. `newest` is the id of the newest event in the other
+/// database.
 async fn found_events(
     c: &mut MySqlConnection,
     select: &str,
@@ -226,7 +227,7 @@ fn event(row: &MySqlRow) -> Result<EventRow, StoreError> {
     })
 }
 
-/// Names of their agents and modules, by number.
+/// Fills in the agent and module names of events by their ids.
 async fn name(c: &mut MySqlConnection, rows: &mut [EventRow]) -> Result<(), StoreError> {
     let mut of: Vec<(u32, u32)> = rows.iter().map(|row| (row.agent.0, row.module.0)).collect();
     of.sort_unstable();
@@ -244,13 +245,13 @@ async fn name(c: &mut MySqlConnection, rows: &mut [EventRow]) -> Result<(), Stor
 }
 
 impl Store {
-    /// Events of the main database, newest first.
+    /// Returns events from the main database, newest first.
     pub async fn events(&self, f: &EventFilter) -> Result<Vec<EventRow>, StoreError> {
         read!(self, "reading events", |c| events(c, f).await)
     }
 
-    /// Events of both databases. The history database is asked only when the main one has fewer than are wanted, or some
-    /// between them may have moved.
+    /// Returns events from both databases. The history database is queried only if the main one has fewer
+    /// events than requested, or if some in between may have been archived.
     pub async fn event_list(&self, f: &EventFilter) -> Result<EventList, StoreError> {
         let mut rows = self.events(f).await?;
         let seam = self.seam_of_events().await?;
@@ -272,18 +273,19 @@ impl Store {
         };
         let found = match timeout(SOON, ask).await {
             Ok(found) => found,
-            // A search may take long on a server that is well; graphs go on asking it.
+            // A search can be slow on a healthy server, so do not mark it as unavailable: graphs keep
+            // querying it.
             Err(_) if !is_simple(f) => None,
             Err(_) => {
-                let late = StoreError::Timeout { seconds: SOON.as_secs(), doing: "reading old events" };
+                let late = StoreError::Timeout { seconds: SOON.as_secs(), doing: "reading archived events" };
                 self.old_side_is_away(&seam, &late).await;
                 None
             }
         };
         let Some(mut there) = found else { return Ok(EventList { rows, went_back: true, away: true }) };
         there.iter_mut().for_each(|row| row.moved = true);
-        read!(self, "reading names", |c| name(c, &mut there).await)?;
-        // Of those that are in both, the first one counts.
+        read!(self, "reading agent and module names", |c| name(c, &mut there).await)?;
+        // If an event is in both databases, keep the first copy, which is from the main database.
         rows.extend(there);
         rows.sort_by_key(|row| std::cmp::Reverse((row.id, row.utimestamp)));
         rows.dedup_by_key(|row| (row.id, row.utimestamp));

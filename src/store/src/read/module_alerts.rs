@@ -1,4 +1,4 @@
-//! The rules that apply to one module, with the state of each.
+//! The alert rules that apply to one module, with the state of each.
 
 use super::*;
 use crate::AlertMode;
@@ -10,21 +10,21 @@ statements! {
         FROM talert_template_modules WHERE id_agent_module=?";
 }
 
-/// A rule on a module.
+/// An alert rule and its state for one module.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModuleAlert {
     /// The rule.
     pub rule: Rule,
-    /// How it applies to this module.
+    /// The rule's mode for this module.
     pub mode: AlertMode,
-    /// When its current problem began, Unix seconds; `None` unless it has fired.
+    /// When the current problem began, in Unix seconds; `None` unless the rule has fired.
     pub fired_since: Option<i64>,
-    /// When it last fired, Unix seconds; 0 = never.
+    /// When the rule last fired, in Unix seconds; 0 = never.
     pub last_fired: i64,
 }
 
 impl Store {
-    /// The enabled rules that apply to a module, by name.
+    /// Returns the enabled rules that apply to a module, sorted by name.
     pub async fn module_alerts(&self, row: &ModuleRow) -> Result<Vec<ModuleAlert>, StoreError> {
         let key = format!("id:{}", row.module.agent);
         let (alerting, agent) = tokio::try_join!(self.alerting(None), self.agent_called(&key, 0))?;

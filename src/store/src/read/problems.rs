@@ -10,7 +10,7 @@ use elpis_monitor::safe_mode;
 use sqlx::mysql::MySqlRow;
 use std::cmp::Reverse;
 
-/// The most notifications that are read for one page.
+/// Maximum number of notifications read for one page.
 const MAX_NOTIFICATIONS: u32 = 5_000;
 
 macro_rules! problem_columns {
@@ -23,7 +23,7 @@ macro_rules! problem_columns {
 statements! {
     NOT_NORMAL = concat!("SELECT ", problem_columns!(), " FROM tmodule_state s JOIN tagent a ON a.id_agent=s.id_agent AND a.disabled=0 \
         JOIN tagent_module m ON m.id_agent_module=s.id_agent_module AND m.disabled=0 AND m.delete_pending=0 WHERE s.status IN (1, 2, 3)");
-    /// Alerts that have fired, or that will when their downtime ends.
+    /// Alerts that have fired, or that will fire when their downtime ends.
     FIRED_ALERTS = concat!("SELECT ", problem_columns!(), ", t.name, t.priority, t.type, w.begin, w.standby \
         FROM talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled=0 \
         JOIN tagent_module m ON m.id_agent_module=w.id_agent_module AND m.disabled=0 AND m.quiet=0 AND m.delete_pending=0 \
@@ -33,7 +33,8 @@ statements! {
     OWNERS = "SELECT id_agent_module, id_user, note, utimestamp, until FROM tproblem WHERE until=0 OR until>?";
     MODULES_BY_ID = concat!(module_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j \
         ON j.id=m.id_agent_module");
-    /// These modules; for one that is unknown because its agent is silent, all such modules of the agent.
+    /// For each given module that is unknown because its agent stopped reporting, selects all unknown modules
+    /// of that agent.
     WHOLE_PROBLEMS = "SELECT DISTINCT o.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=v.id AND s.status=3 \
         JOIN tagent a ON a.id_agent=s.id_agent AND a.last_contact>0 AND a.last_contact+2*a.`interval`<? \
@@ -48,7 +49,7 @@ pub struct ProblemOwner {
     pub user: String,
     /// The user's note.
     pub note: String,
-    /// When it was made, Unix seconds.
+    /// When the problem was acknowledged, in Unix seconds.
     pub since: i64,
     /// When the snooze expires; 0 = never.
     pub until: i64,
@@ -59,26 +60,26 @@ pub struct ProblemOwner {
 pub struct FiredAlert {
     /// The rule's name.
     pub rule: String,
-    /// The name of its priority.
+    /// The name of the rule's priority.
     pub priority: &'static str,
-    /// Its condition.
+    /// The rule's condition.
     pub condition: String,
-    /// Since when it holds, Unix seconds.
+    /// Since when the condition has been met, in Unix seconds.
     pub since: i64,
-    /// It is on standby for the module.
+    /// Whether the rule is on standby for the module.
     pub standby: bool,
 }
 
 /// One cause: a module that is not normal or has a fired alert, or an agent that sends no data.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Problem {
-    /// Its modules. The first one's id is the problem's.
+    /// The affected modules. The id of the first one identifies the problem.
     pub modules: Vec<ModuleId>,
     /// The agent.
     pub agent: AgentId,
     /// The agent's name.
     pub agent_name: String,
-    /// The agent's displayed name.
+    /// The agent's alias.
     pub agent_alias: String,
     /// The name of the agent's group.
     pub group: String,
@@ -86,37 +87,37 @@ pub struct Problem {
     pub module: String,
     /// The module's status.
     pub status: Status,
-    /// When it began, Unix seconds.
+    /// When the problem began, in Unix seconds.
     pub since: i64,
     /// The last value as it was reported, and as it is displayed.
     pub value: (String, String),
     /// The threshold or the rule's condition that is met; may be empty.
     pub limit: String,
-    /// Why the last check or sample failed.
+    /// The reason why the last check or sample failed.
     pub remark: String,
     /// The rules that have fired, highest priority first.
     pub alerts: Vec<FiredAlert>,
-    /// Its acknowledgement.
+    /// The acknowledgement, if any.
     pub owner: Option<ProblemOwner>,
-    /// The notifications since it began, newest first.
+    /// The notifications since the problem began, newest first.
     pub told: Vec<MessageRow>,
-    /// What suppresses its notifications; empty = nothing.
+    /// The reason why notifications are suppressed; empty = they are not.
     pub held: String,
 }
 
 /// Whether a problem needs attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Attention {
-    /// Nobody has acknowledged it.
+    /// The problem has not been acknowledged.
     Unacknowledged,
-    /// Somebody has.
+    /// A user has acknowledged the problem.
     Acknowledged,
-    /// No notifications are sent for it.
+    /// No notifications are sent for the problem.
     Suppressed,
 }
 
 impl Problem {
-    /// Whether it needs attention.
+    /// Returns whether the problem needs attention.
     pub fn attention(&self) -> Attention {
         match &self.owner {
             _ if !self.held.is_empty() => Attention::Suppressed,
@@ -125,7 +126,8 @@ impl Problem {
         }
     }
 
-    /// `critical`, `warning` or `unknown`; `alert_fired` if only a rule on the module's value makes it a problem.
+    /// Returns `critical`, `warning` or `unknown`, or `alert_fired` if only a rule on the module's value
+    /// makes this a problem.
     pub fn status_name(&self) -> &'static str {
         if self.is_alert_only() { Shown::AlertFired.word() } else { self.status.word() }
     }
@@ -148,21 +150,21 @@ impl Problem {
     }
 }
 
-/// Which problems are read in full.
+/// The page of problems to read in full.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProblemQuery {
-    /// How many to skip.
+    /// The number of problems to skip.
     pub offset: u32,
-    /// The most that are returned.
+    /// The maximum number of problems to return.
     pub limit: u32,
-    /// Sorts by [`Attention`] first. Otherwise, and after that: the most severe first, then the newest.
+    /// Whether to sort by [`Attention`] first. The remaining order is most severe first, then newest first.
     pub by_attention: bool,
 }
 
-/// One page of problems, and the counts of all.
+/// One page of problems, with counts over all problems.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProblemPage {
-    /// The page.
+    /// The problems on this page.
     pub problems: Vec<Problem>,
     /// The number of all problems, by whether they need attention.
     pub counts: BTreeMap<Attention, usize>,
@@ -171,12 +173,12 @@ pub struct ProblemPage {
 }
 
 impl ProblemPage {
-    /// The number of all problems.
+    /// Returns the total number of problems.
     pub fn total(&self) -> usize {
         self.counts.values().sum()
     }
 
-    /// The number of all problems of one kind.
+    /// Returns the total number of problems with this attention state.
     pub fn count(&self, attention: Attention) -> usize {
         self.counts.get(&attention).copied().unwrap_or(0)
     }
@@ -185,7 +187,7 @@ impl ProblemPage {
 /// Collects modules into problems.
 struct Collector {
     now: i64,
-    /// By agent and module; a silent agent's problem has the module 0.
+    /// The problems by agent and module. The problem of an agent that stopped reporting has module 0.
     problems: BTreeMap<(AgentId, ModuleId), Problem>,
     agents: HashMap<AgentId, Agent>,
 }
@@ -245,7 +247,7 @@ impl Collector {
     }
 }
 
-/// What suppresses a problem's notifications.
+/// Returns the reason why a problem's notifications are suppressed, if they are.
 fn suppression(
     problem: &Problem,
     agent: &Agent,
@@ -265,7 +267,7 @@ fn json_ids(ids: impl Iterator<Item = ModuleId>) -> String {
     serde_json::Value::from_iter(ids.map(|id| id.0)).to_string()
 }
 
-/// All problems with their acknowledgements, and their agents.
+/// Reads all problems with their acknowledgements and agents.
 async fn collect(c: &mut MySqlConnection, now: i64) -> Result<Collector, StoreError> {
     let mut collector = Collector { now, problems: BTreeMap::new(), agents: HashMap::new() };
     for row in sqlx::query(NOT_NORMAL).fetch_all(&mut *c).await? {
@@ -286,7 +288,7 @@ async fn collect(c: &mut MySqlConnection, now: i64) -> Result<Collector, StoreEr
 }
 
 impl Store {
-    /// One page of the current problems. `now` is cluster time.
+    /// Returns one page of the current problems. `now` is cluster time.
     pub async fn problems(&self, now: i64, query: ProblemQuery) -> Result<ProblemPage, StoreError> {
         let (alerting, cascade) = (self.alerting(None).await?, self.cascade().await?);
         let (groups, zone) = (self.groups().await?, self.time_zone().await?);
@@ -383,7 +385,8 @@ impl Store {
         Ok(())
     }
 
-    /// The modules of the problems with these ids: a silent agent is one problem, with all its unknown modules.
+    /// Returns the modules of the problems with these ids. An agent that stopped reporting is one problem
+    /// that covers all its unknown modules.
     pub async fn modules_of_problems(&self, ids: &[ModuleId], now: i64) -> Result<Vec<ModuleId>, StoreError> {
         let list = json_ids(ids.iter().copied());
         let of_agents: Vec<u32> = read!(self, "reading the modules of problems", |c| {

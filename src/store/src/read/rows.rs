@@ -1,4 +1,4 @@
-//! Rows as readers see them.
+//! The filters and row types of the read queries.
 
 use super::*;
 use crate::ServerKind;
@@ -6,16 +6,16 @@ use crate::info::is_older;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::HashSet;
 
-/// Which agents.
+/// A filter for agents.
 #[derive(Clone, Debug)]
 pub struct AgentFilter {
-    /// Part of name, alias or address; empty = all.
+    /// A substring of the name, alias or address; empty = all.
     pub search: String,
-    /// Of this group.
+    /// Only agents in this group.
     pub group: Option<GroupId>,
-    /// At most so many.
+    /// The maximum number of agents.
     pub limit: u32,
-    /// After so many.
+    /// The number of agents to skip.
     pub offset: u32,
 }
 
@@ -25,29 +25,29 @@ impl Default for AgentFilter {
     }
 }
 
-/// An agent as shown.
+/// An agent as displayed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AgentRow {
     /// The agent.
     pub agent: Agent,
-    /// Name of its group.
+    /// The name of the agent's group.
     pub group: String,
-    /// Enabled modules by state.
+    /// The number of enabled modules in each status.
     pub counts: Counts,
-    /// What it shows.
+    /// The agent's roll-up status.
     pub shown: Shown,
 }
 
-/// Which modules.
+/// A filter for modules.
 #[derive(Clone, Debug)]
 pub struct ModuleFilter {
-    /// Of this agent.
+    /// Only modules of this agent.
     pub agent: Option<AgentId>,
-    /// Run by this kind of server.
+    /// Only modules that this type of server runs.
     pub kind: Option<ServerKind>,
-    /// At most so many.
+    /// The maximum number of modules.
     pub limit: u32,
-    /// After so many.
+    /// The number of modules to skip.
     pub offset: u32,
 }
 
@@ -57,84 +57,84 @@ impl Default for ModuleFilter {
     }
 }
 
-/// Modules by their names; `*` stands for anything, empty = all.
+/// A filter for modules by name patterns. `*` matches any text, and an empty pattern matches everything.
 #[derive(Clone, Debug, Default)]
 pub struct Like {
-    /// Name of the module.
+    /// The pattern for the module's name.
     pub name: String,
-    /// Name of its agent, or the one that it shows.
+    /// The pattern for the agent's name or alias.
     pub agent: String,
-    /// Run by this kind of server.
+    /// Only modules that this type of server runs.
     pub kind: Option<ServerKind>,
 }
 
-/// A module as shown.
+/// A module as displayed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModuleRow {
-    /// Settings.
+    /// The module's settings.
     pub module: Module,
-    /// State right after the last sample.
+    /// The state after the last sample.
     pub state: ModuleState,
-    /// Name of its agent.
+    /// The name of the module's agent.
     pub agent: String,
-    /// Name of its agent as shown.
+    /// The alias of the module's agent.
     pub agent_alias: String,
-    /// Node whose server ran it last; empty = none yet.
+    /// The node whose server last ran the module; empty = none yet.
     pub running_by: String,
-    /// An alert of it has fired, and nobody has acknowledged it.
+    /// Whether the module has a fired alert that is unacknowledged.
     pub fired: bool,
 }
 
-/// A group.
+/// An agent group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Id.
+    /// The group's id.
     pub id: GroupId,
-    /// Name.
+    /// The group's name.
     pub name: String,
-    /// 0 = none.
+    /// The parent group; 0 = none.
     pub parent: GroupId,
-    /// What a new agent has to know; empty = nothing.
+    /// The password that a new agent must supply to join the group; empty = none.
     pub password: Secret,
-    /// No alerts.
+    /// Whether alerts are disabled for the group.
     pub disabled: bool,
 }
 
-/// A group as shown.
+/// A group as displayed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupRow {
-    /// Id.
+    /// The group's id.
     pub id: GroupId,
-    /// Name.
+    /// The group's name.
     pub name: String,
-    /// Number of its agents.
+    /// The number of agents in the group.
     pub agents: u32,
-    /// Their modules.
+    /// The number of their modules in each status.
     pub counts: Counts,
-    /// The worst of its agents.
+    /// The most severe roll-up status of the group's agents.
     pub shown: Shown,
 }
 
-/// How agents are listed.
+/// The sort order of an agent list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AgentOrder {
-    /// The worst first.
+    /// Most severe status first.
     #[default]
     Worst,
-    /// By the name that is shown.
+    /// By alias.
     Name,
-    /// Those first that were heard longest ago.
+    /// Oldest last contact first.
     Heard,
 }
 
-/// All at one look.
+/// A summary of all agents, modules and groups.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Overview {
-    /// Number of agents by what they show.
+    /// The number of agents in each roll-up status.
     pub agents: BTreeMap<Shown, u32>,
-    /// All modules by state.
+    /// The number of modules in each status.
     pub modules: Counts,
-    /// Groups with agents, worst first.
+    /// The groups that have agents, most severe status first.
     pub groups: Vec<GroupRow>,
 }
 
@@ -150,20 +150,21 @@ fn counts(r: &mut Reader<'_>, agent: AgentId, fired: &Fired) -> Result<Counts, s
     })
 }
 
-/// As [`Shown::of_agent`]. After a takeover modules get one interval more to be heard, and their agent does, too.
+/// Returns an agent's roll-up status with a grace period. After a takeover, modules get one extra interval to
+/// report, and so does their agent.
 fn shown(counts: &Counts, agent: &Agent, synchronous: bool, now: i64) -> Shown {
     let grace_s = if counts.unknown > 0 { 0 } else { i64::from(agent.interval_s) };
     Shown::of_agent(counts, agent, synchronous, now - grace_s)
 }
 
-/// An agent for the overview.
+/// An agent's roll-up data for the overview.
 pub(super) struct RolledUp {
     pub(super) agent: Agent,
     pub(super) counts: Counts,
     pub(super) shown: Shown,
 }
 
-/// Modules by agent whose alerts have fired and whose problems nobody has.
+/// For each agent, the number of modules with fired, unacknowledged alerts.
 pub(super) type Fired = HashMap<AgentId, i64>;
 
 fn by_agent(fired: Result<Vec<(u32, i64)>, sqlx::Error>) -> Result<Fired, sqlx::Error> {
@@ -174,12 +175,12 @@ fn by_agent(fired: Result<Vec<(u32, i64)>, sqlx::Error>) -> Result<Fired, sqlx::
     Ok(fired.into_iter().map(|(agent, modules)| (AgentId(agent), modules)).collect())
 }
 
-/// Of all agents.
+/// Reads the fired alert counts of all agents.
 pub(super) async fn fired(c: &mut MySqlConnection) -> Result<Fired, sqlx::Error> {
     by_agent(sqlx::query_as(FIRED_AGENTS).fetch_all(&mut *c).await)
 }
 
-/// Agents, with their fired alerts.
+/// Converts query rows to agents and adds their fired alert counts.
 pub(super) async fn agents(
     c: &mut MySqlConnection,
     rows: &[MySqlRow],
@@ -224,7 +225,7 @@ pub(super) fn module(row: &MySqlRow) -> Result<ModuleRow, StoreError> {
     Ok(ModuleRow { module, state, agent, agent_alias, running_by, fired: false })
 }
 
-/// Modules, with those marked whose alerts have fired.
+/// Converts query rows to modules and marks those with fired alerts.
 pub(super) async fn modules(
     c: &mut MySqlConnection,
     rows: &[MySqlRow],

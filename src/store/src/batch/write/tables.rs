@@ -1,4 +1,4 @@
-//! Bulk statements of a batch.
+//! The bulk statements of a batch.
 
 use crate::bulk::Bulk;
 
@@ -14,7 +14,7 @@ pub(super) const NUMBERS: Bulk = Bulk {
     tail: " ON DUPLICATE KEY UPDATE data=VALUES(data)",
     repeatable: true,
 };
-/// Each is the first of its module in its second. The server pays for every placeholder.
+/// For samples that all have ordinal 0. Omits that column, because each placeholder costs server time.
 pub(super) const FIRST_NUMBERS: Bulk = Bulk {
     head: "INSERT INTO tagent_data (id_agent_module, utimestamp, data) VALUES ",
     row: "(?,?,?)",
@@ -79,7 +79,7 @@ pub(super) const EVENTS: Bulk = Bulk {
     repeatable: false,
 };
 
-/// One text of each bulk statement, for the tests that prepare them all.
+/// Returns one SQL text for each bulk statement, for the tests that prepare them all.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts() -> Vec<String> {
     let mut texts = texts_of_results();
@@ -87,7 +87,7 @@ pub(crate) fn texts() -> Vec<String> {
     texts
 }
 
-/// Those that the results of checks need.
+/// Returns the bulk statements that write check results.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts_of_results() -> Vec<String> {
     [NUMBERS, FIRST_NUMBERS, TEXTS, BASES, STATES, CONTACTS, COUNTS, UNFORCE, EVENTS]
@@ -96,13 +96,13 @@ pub(crate) fn texts_of_results() -> Vec<String> {
         .collect()
 }
 
-/// Those that jobs need.
+/// Returns the bulk statements that jobs use.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts_of_jobs() -> Vec<String> {
     vec![EVENTS.text(2)]
 }
 
-/// Those that an operator's changes need.
+/// Returns the bulk statements that operator commands use.
 #[cfg(feature = "testdb")]
 pub(crate) fn texts_of_operators() -> Vec<String> {
     [STATES, COUNTS, EVENTS].iter().map(|b| b.text(2)).collect()

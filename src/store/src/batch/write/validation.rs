@@ -1,23 +1,23 @@
-//! Works out in memory which events of a batch validate which, so that a module that flaps a thousand times in one report
-//! needs no more statements than one that changes once. Pure.
+//! Computes in memory, without I/O, which events of a batch validate which others. A module that flaps a
+//! thousand times in one report therefore needs no more statements than one that changes once.
 
 use elpis_monitor::{AgentId, Event, EventType, ModuleId};
 use std::collections::BTreeMap;
 
-/// Times are Unix seconds.
+/// The validation times that result from a batch, in Unix seconds.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Validations {
-    /// For each event of the batch: when it is validated, if it is.
+    /// The validation time of each event in the batch, if it is validated.
     pub(super) of_events: Vec<Option<i64>>,
-    /// When the stored new events of each module are validated.
+    /// The validation time for each module's stored events that are still new.
     pub(super) modules: BTreeMap<ModuleId, i64>,
-    /// When the stored "no data" events of each agent are validated.
+    /// The validation time for each agent's stored "no data" events.
     pub(super) agents: BTreeMap<AgentId, i64>,
 }
 
 pub(super) fn validations(events: &[Event]) -> Validations {
     let mut found = Validations { of_events: vec![None; events.len()], ..Validations::default() };
-    // Backwards, so that the maps always hold the next validating event.
+    // Iterate backwards, so that the maps always hold the next validating event.
     for (event, validated_at) in events.iter().zip(&mut found.of_events).rev() {
         let next = match event.module {
             ModuleId(0) => {
