@@ -357,7 +357,7 @@ impl Store {
                 Some(format!("{name} was {}", Status::from_number(*status)?.word()))
             };
             let earlier = earlier.iter().filter(|(agent, ..)| *agent == problem.agent.0).filter_map(describe);
-            problem.value = (String::new(), "silent".to_owned());
+            problem.value = (String::new(), "no data".to_owned());
             problem.remark = earlier.take(5).collect::<Vec<_>>().join(", ");
         }
         Ok(())
