@@ -1,7 +1,7 @@
-//! Accounts of the database itself: one a node and role, made and dropped with the administration account.
+//! Database accounts: one for each node and role, created and dropped with the admin account.
 //!
-//! Every step is the same when it is done twice, so whoever is interrupted begins anew, and two that do it at the same
-//! time harm nobody. Standing connections of an account go on while it is made again.
+//! Every step is idempotent, so an interrupted run can start over and concurrent runs are harmless. An
+//! account's open connections stay open while the account is provisioned again.
 
 mod grants;
 mod refused;
@@ -18,12 +18,13 @@ use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor};
 use std::time::Duration;
 
-/// Longest wait for a connection, and for one statement.
+/// Timeout for connecting, and for each statement.
 const LIMIT: Duration = Duration::from_secs(10);
-/// Longest name of an account: what MySQL takes.
+/// Maximum length of an account name in MySQL.
 const NAME: usize = 32;
 
-/// MySQL 8.4 comes with that plugin switched off, and 9 without it.
+/// Checks for the `mysql_native_password` plugin, which MySQL 8.4 disables by default and MySQL 9 does not
+/// include.
 const OFFERS_NATIVE: &str = "SELECT COUNT(*) FROM information_schema.PLUGINS \
      WHERE PLUGIN_NAME = 'mysql_native_password' AND PLUGIN_STATUS = 'ACTIVE'";
 
@@ -31,38 +32,38 @@ const NOTED: &str = "SELECT value FROM tconfig WHERE token='database_access'";
 const NOTE: &str = "INSERT INTO tconfig (token, value) VALUES ('database_access', ?) \
      ON DUPLICATE KEY UPDATE value=VALUES(value)";
 
-/// What an account is for; its privileges follow from the statements of that role.
+/// The purpose of an account. Its privileges are those that the role's SQL statements need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AccessRole {
     /// Data server.
     Data,
-    /// Network server of version 0.1.0; later ones need no database.
+    /// Network server of version 0.1.0. Later versions do not use the database.
     Network,
-    /// Worker: what runs once in the cluster, such as the purge.
+    /// Worker, which runs cluster-wide jobs such as the purge.
     Worker,
     /// Console.
     Console,
 }
 
 impl AccessRole {
-    /// All of them.
+    /// All roles.
     pub const ALL: [AccessRole; 4] =
         [AccessRole::Data, AccessRole::Network, AccessRole::Worker, AccessRole::Console];
 }
 
-/// An account to make.
+/// A database account to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// Its name: letters, digits, `-` and `_`.
+    /// User name: letters, digits, `-` and `_`.
     pub user: String,
-    /// Its role.
+    /// The role that determines the account's privileges.
     pub role: AccessRole,
-    /// Its password.
+    /// The account's password.
     pub password: Secret,
 }
 
-/// Makes these accounts, or sets password and privileges of those that stand, and drops the others. `admin` is the
-/// administration account. The schema must be there.
+/// Creates the accounts in `to_create`, or sets their password and privileges if they exist, and drops the
+/// accounts in `to_drop`. `admin` is the admin account. The schema must exist.
 pub async fn provide_access(admin: &Endpoint, make: &[Account], drop: &[String]) -> Result<(), AccessError> {
     let mut work = Work::begin(admin).await?;
     for user in drop {
@@ -76,9 +77,9 @@ pub async fn provide_access(admin: &Endpoint, make: &[Account], drop: &[String])
     work.missing_table.map_or(Ok(()), Err)
 }
 
-/// Gives accounts that stand what a newer program needs, and makes those that came with it. The database notes for which
-/// accounts and privileges that was done: nothing is written twice, and an account's privileges are not everybody's to
-/// read.
+/// Grants existing accounts the privileges that a newer version needs, and creates the accounts that it
+/// introduces. The database stores a fingerprint of the accounts and privileges last applied. This avoids
+/// repeated writes without reading the accounts' privileges, which not every user may do.
 pub async fn complete_access(admin: &Endpoint, accounts: &[Account]) -> Result<(), AccessError> {
     let mut work = Work::begin(admin).await?;
     let mut all = Context::new(&SHA256);
@@ -105,7 +106,7 @@ pub async fn complete_access(admin: &Endpoint, accounts: &[Account]) -> Result<(
     Ok(())
 }
 
-/// How many agents there are besides the built-in one, asked with the administration account. The schema must be there.
+/// Returns the number of agents other than the built-in one, using the admin account. The schema must exist.
 pub async fn count_agents(admin: &Endpoint) -> Result<u64, AccessError> {
     let cannot = |error: crate::StoreError| AccessError::Endpoint(error.to_string());
     let (_, database) = admin.server_options().map_err(cannot)?;
@@ -123,11 +124,11 @@ pub async fn count_agents(admin: &Endpoint) -> Result<u64, AccessError> {
 
 struct Work {
     conn: MySqlConnection,
-    /// The administration account as the server names it.
+    /// The admin account, as `CURRENT_USER()` reports it.
     me: String,
     host: &'static str,
     database: String,
-    /// The server knows `mysql_native_password`.
+    /// Whether the server supports `mysql_native_password`.
     native: bool,
     /// Reported at the end, so that a database that is not migrated yet still gets the privileges on its existing tables.
     missing_table: Option<AccessError>,
@@ -138,7 +139,8 @@ impl Work {
         let cannot = |error: crate::StoreError| AccessError::Endpoint(error.to_string());
         let (_, database) = admin.server_options().map_err(cannot)?;
         let options = admin.options().map_err(cannot)?;
-        // Who comes by socket is `localhost`, others come from whatever address their node has.
+        // Socket clients connect as `localhost`. TCP clients may connect from any address that their node
+        // has.
         let host = if options.get_socket().is_some() { "localhost" } else { "%" };
         let connect =
             async { options.connect().await.map_err(|e| refused::connecting(&e, &admin.user, &database)) };
@@ -157,11 +159,11 @@ impl Work {
         Ok(Work { conn, me, host, database, native, missing_table: None })
     }
 
-    /// As SQL writes an account; nothing in it needs quoting.
+    /// Returns the account as `'user'@'host'`. Rejects user names that would need escaping.
     fn name(&self, user: &str) -> Result<String, AccessError> {
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         if user.is_empty() || user.len() > NAME || !user.chars().all(plain) {
-            return Err(AccessError::Endpoint(format!("{user:?} is no name for an account")));
+            return Err(AccessError::Endpoint(format!("{user:?} is not a valid account name")));
         }
         Ok(format!("'{user}'@'{}'", self.host))
     }
@@ -173,7 +175,7 @@ impl Work {
         self.grant(&user, account.role).await
     }
 
-    /// Makes an account that is not there; its name as SQL writes it.
+    /// Creates the account unless it exists, and returns it as `'user'@'host'`.
     async fn make(&mut self, account: &Account) -> Result<String, AccessError> {
         let user = self.name(&account.user)?;
         let how = identified(&account.password, self.native)?;
@@ -181,7 +183,7 @@ impl Work {
         Ok(user)
     }
 
-    /// `user` as SQL writes it.
+    /// Grants the role's privileges to `user`, which has the form `'user'@'host'`.
     async fn grant(&mut self, user: &str, role: AccessRole) -> Result<(), AccessError> {
         for (table, privileges) in grants::of(role) {
             let text = format!("GRANT {privileges} ON `{}`.`{table}` TO {user}", self.database);
@@ -193,7 +195,7 @@ impl Work {
         Ok(())
     }
 
-    /// Text of names and hashes that were looked at.
+    /// Executes SQL that was built only from validated names and hashes.
     async fn run(&mut self, step: Step, text: String) -> Result<(), AccessError> {
         let (conn, me, database) = (&mut self.conn, &self.me, &self.database);
         within(async {
@@ -208,21 +210,22 @@ async fn within<T>(work: impl Future<Output = Result<T, AccessError>>) -> Result
     tokio::time::timeout(LIMIT, work).await.map_err(|_| AccessError::Silent(LIMIT.as_secs()))?
 }
 
-/// How an account proves itself. Where it can be, the hash is sent, not the password: statements are seen in process lists
-/// and kept in binary logs. Newer MySQL makes a salted hash of its own, and leaves the password out of both.
+/// Returns the `IDENTIFIED WITH` clause for an account. Where possible it contains the hash instead of the
+/// password, because statements appear in process lists and binary logs. Newer MySQL versions compute their
+/// own salted hash and omit the password from both.
 fn identified(password: &Secret, native: bool) -> Result<String, AccessError> {
     if native {
         return Ok(format!("IDENTIFIED WITH mysql_native_password AS '{}'", verifier(password)));
     }
     let plain = password.expose();
     if plain.is_empty() || !plain.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
-        return Err(AccessError::Endpoint("the account's password needs quoting".into()));
+        return Err(AccessError::Endpoint("the account's password is empty or contains characters that need quoting".into()));
     }
     Ok(format!("IDENTIFIED WITH caching_sha2_password BY '{plain}'"))
 }
 
-/// What the server keeps of a password: SHA-1 twice, as its native authentication has it. The passwords have 256 random
-/// bits, so the age of the hash costs nothing.
+/// Returns the hash that the server stores for native authentication: SHA-1 applied twice. The passwords have
+/// 256 random bits, so the weak hash is not a risk.
 fn verifier(password: &Secret) -> String {
     let once = digest(&SHA1_FOR_LEGACY_USE_ONLY, password.expose().as_bytes());
     let twice = digest(&SHA1_FOR_LEGACY_USE_ONLY, once.as_ref());

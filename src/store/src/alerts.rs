@@ -1,5 +1,6 @@
-//! Alerts: what the judge works from and writes, and the messages that follow. The tables came with schema 6: while a
-//! cluster is being updated, a new program may meet a database that does not have them yet, and alerts nobody.
+//! Alert storage: the rules and states that the data server reads and writes, and the resulting
+//! notifications. The tables were added in schema 6. During a rolling update, a new version may find a
+//! database without them and then sends no alerts.
 
 mod aggregates;
 mod cascade;

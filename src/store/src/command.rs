@@ -1,19 +1,21 @@
-//! Changes that people and programs order. Each is a plain type. It is written in one transaction with its row of the
-//! audit, or not at all, and tells the servers what changed (`tchange`) and the ledger what is due (`trun_schedule`).
+//! Commands: the changes that users and API clients request. Each command is a plain type. It is written
+//! atomically, in one transaction with its audit log entry. It also records what changed for the services
+//! (`tchange`) and which checks are due for the run history (`trun_schedule`).
 
-/// A setting that every one of its kind has: name, label, kind, help, how it is shown, how it is changed.
+/// Defines a setting that applies to every object of its type: name, label, field type, help text, getter and
+/// setter.
 macro_rules! setting {
-    // A whole number within bounds.
+    // An integer within a range.
     ($name:literal, $label:literal, $least:literal..=$most:expr, $help:literal, |$of:ident| $number:expr) => {
         setting!($name, $label, Typed::Number, $help, |$of| $number.to_string(), |$of, typed| $number =
             whole(typed, $least, $most)?)
     };
-    // A duration that is stored as a whole number of a unit.
+    // A duration that is stored as an integer in the given unit.
     ($name:literal, $label:literal, $unit:ident $least:literal..=$most:expr, $help:literal, |$of:ident| $number:expr) => {
         setting!($name, $label, Typed::Duration, $help, |$of| $number.to_string(), |$of, typed| $number =
             elpis_monitor::time::parse_duration_in(typed, elpis_monitor::time::Unit::$unit, $least..=$most)?)
     };
-    // One line of so many characters.
+    // A single line of text with a maximum length in characters.
     ($name:expr, $label:literal, ..=$most:literal, $help:literal, |$of:ident| $text:expr) => {
         setting!($name, $label, Typed::Text, $help, |$of| $text.clone(), |$of, typed| $text =
             line(typed, $most)?)
@@ -130,22 +132,22 @@ pub(crate) fn texts() -> Vec<String> {
     vec![modules::UPDATE.text(2), compounds::ELEMENTS.text(2)]
 }
 
-/// A change that can be ordered.
+/// A change that the store can execute.
 pub trait Command: Sync {
-    /// What it comes to.
+    /// The command's return value.
     type Done: Send;
-    /// For the log, when the database stalls: `adding checks`.
+    /// Description for the log when the database stalls, such as `adding checks`.
     const DOING: &'static str;
 
-    /// PURE: looks at the values.
+    /// Validates the command's values. Pure.
     ///
     /// # Errors
-    /// When they can never be carried out.
+    /// If the values are invalid regardless of the database's content.
     fn check(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Carries it out within a transaction. `now` is the server clock.
+    /// Applies the command within a transaction. `now` is the server clock.
     fn apply(
         &self,
         c: &mut MySqlConnection,
@@ -153,42 +155,45 @@ pub trait Command: Sync {
     ) -> impl Future<Output = Result<Applied<Self::Done>, Stop>> + Send;
 }
 
-/// What became of an object.
+/// What a command did to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {
-    /// It is new.
+    /// The object was created.
     Added,
-    /// It has other settings.
+    /// The object's settings were changed.
     Changed,
-    /// It is gone.
+    /// The object was deleted.
     Deleted,
-    /// It was told to run.
+    /// A run of the object was requested.
     Run,
 }
 
-/// An object that an order touched. Stored as JSON (`taudit.detail`): fields are added, never changed.
+/// The audit record of one object that a command affected. Stored as JSON (`taudit.detail`), so fields may be
+/// added but never changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Touched {
-    /// `module`, `agent`, `group`, `user`, `job`, `rule`, `alert`, `way`, `compound`, `downtime`, `problem`, `event`, `message`, `data`.
+    /// Object type: `module`, `agent`, `group`, `user`, `job`, `rule`, `alert`, `way`, `compound`,
+    /// `downtime`, `problem`, `event`, `message` or `data`.
     pub kind: String,
-    /// Its id; 0 = it has none.
+    /// Object ID; 0 = it has none.
     #[serde(default)]
     pub id: u32,
-    /// Its name.
+    /// Object name.
     pub name: String,
-    /// Name of the agent that it belongs to.
+    /// Name of the agent that the object belongs to.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub of: String,
-    /// What became of it.
+    /// What the command did to the object.
     pub act: Act,
-    /// Setting, value before, value after.
+    /// Changed settings: name, old value, new value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<(String, String, String)>,
-    /// Settings that its files do not change any more since then.
+    /// Settings that the command turned into overrides, which the agent's reports no longer change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<String>,
-    /// How its times and schedules were understood, in words; empty = it has none.
+    /// Human-readable description of how the object's times and schedules were interpreted; empty = it has
+    /// none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub summary: String,
 }
@@ -222,12 +227,12 @@ impl Touched {
     }
 }
 
-/// An order that was carried out, before its transaction ends.
+/// The result of a command that has been applied but not yet committed.
 #[derive(Debug)]
 pub struct Applied<T> {
-    /// What it came to.
+    /// The command's return value.
     pub done: T,
-    /// What it touched; empty = all was so already.
+    /// The affected objects; empty = nothing needed to change.
     pub touched: Vec<Touched>,
 }
 
@@ -237,49 +242,51 @@ impl<T> Applied<T> {
     }
 }
 
-/// An order that stands.
+/// The result of a committed command.
 #[derive(Debug)]
 pub struct Ordered<T> {
-    /// What it came to.
+    /// The command's return value.
     pub done: T,
-    /// What it touched; empty = all was so already.
+    /// The affected objects; empty = nothing needed to change.
     pub touched: Vec<Touched>,
-    /// Its row of the audit.
+    /// ID of the command's audit log entry.
     pub audit: Option<u64>,
 }
 
 impl<T> Ordered<T> {
-    /// How the times and schedules of the first object were understood; empty = it has none.
+    /// Returns how the times and schedules of the first affected object were interpreted; empty = it has
+    /// none.
     pub fn summary(&self) -> &str {
         self.touched.first().map_or("", |touched| &touched.summary)
     }
 
-    /// The row of the audit by which it can be undone.
+    /// Returns the ID of the audit log entry with which the command can be undone, if it can be.
     pub fn undo(&self) -> Option<u64> {
         self.audit.filter(|_| undo::can_undo(&self.touched))
     }
 }
 
-/// What is to become of one module or agent.
+/// A settings update for one module or agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change<Id> {
-    /// Which.
+    /// ID of the module or agent.
     pub id: Id,
-    /// Settings by name, as typed. `file` gives one back to the agent's files.
+    /// New values by setting name, as entered. The value `file` clears an override, so that the agent's
+    /// reports control the setting again.
     pub wanted: Wanted,
-    /// Values that have to stand; with others nothing is changed.
+    /// Expected current values; the update fails if they differ.
     pub stands: Wanted,
-    /// Settings that its files may change again.
+    /// Overrides to clear, so that the agent's reports control these settings again.
     pub give_back: Vec<String>,
 }
 
 impl<Id> Change<Id> {
-    /// Changes these settings, whatever stands.
+    /// Creates an unconditional update of these settings.
     pub fn new(id: Id, wanted: Wanted) -> Change<Id> {
         Change { id, wanted, stands: Wanted::new(), give_back: Vec::new() }
     }
 
-    /// Settings that go back to the files, and those that get a value.
+    /// Splits the update into the overrides to clear and the settings that get a value.
     fn split(&self, in_files: &[&str]) -> (Vec<String>, Wanted) {
         let back = |name: &str, value: &str| value.trim() == "file" && in_files.contains(&name);
         let mut given = self.give_back.clone();
@@ -290,13 +297,14 @@ impl<Id> Change<Id> {
         (given, wanted.map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 
-    /// Refuses when somebody has changed it meanwhile.
+    /// Fails if a setting no longer has its expected value, which means that it was changed concurrently.
     fn still_stands(&self, what: &str, now: impl Fn(&str) -> Option<String>) -> Result<(), StoreError> {
         let other = self.stands.iter().find(|(name, value)| now(name).is_some_and(|now| now != **value));
         match other {
             None => Ok(()),
             Some((name, _)) => Err(StoreError::Taken(format!(
-                "{what} was changed meanwhile: its {name} is {:?} now; nothing was changed, look at it again",
+                "{what} changed in the meantime: {name} is now {:?}; nothing was saved, review the \
+                 current values and try again",
                 now(name).unwrap_or_default()
             ))),
         }
@@ -304,7 +312,8 @@ impl<Id> Change<Id> {
 }
 
 impl Store {
-    /// Carries an order out, with its row of the audit. One whose outcome is unknown may be sent again with the same `by`.
+    /// Executes a command and writes its audit log entry. A command whose outcome is unknown may be retried
+    /// with the same audit context.
     pub async fn order<C: Command>(
         &self,
         w: &Writer,
@@ -315,9 +324,9 @@ impl Store {
         command.check().map_err(CommitError::NotDone)?;
         Ok(fenced!(self, w, C::DOING, |c| {
             let Applied { done, touched } = match command.apply(c, now).await {
-                // The database changed its primary before it could say that the first try stands.
+                // The first attempt was committed, but the primary changed before it could confirm that.
                 Err(Stop::Error(_)) if audit::is_there(c, by).await? => {
-                    let text = "it was carried out, at the first try; look at it again".to_owned();
+                    let text = "the first attempt already applied this change; check the current state".to_owned();
                     return Err(StoreError::Taken(text).into());
                 }
                 applied => applied?,
@@ -327,7 +336,7 @@ impl Store {
         })?)
     }
 
-    /// The same without its end: says what the order would touch, and changes nothing.
+    /// Applies a command and rolls it back. Returns what the command would affect, and changes nothing.
     pub async fn try_out<C: Command>(
         &self,
         w: &Writer,
@@ -343,12 +352,12 @@ impl Store {
         match (ended, seen) {
             (Err(Stop::Known), Some(applied)) => Ok(applied),
             (Err(stop), _) => Err(stop.into()),
-            (Ok(()), _) => Err(CommitError::NotDone(StoreError::Invalid("nothing was tried".to_owned()))),
+            (Ok(()), _) => Err(CommitError::NotDone(StoreError::Invalid("the dry run produced no result".to_owned()))),
         }
     }
 }
 
-/// Ids for `JSON_TABLE`, in key order: rows are locked in it.
+/// Formats IDs as a JSON array for `JSON_TABLE`. They are sorted, because rows are locked in key order.
 fn json_ids(ids: impl Iterator<Item = u32>) -> String {
     let mut ids: Vec<u32> = ids.collect();
     ids.sort_unstable();

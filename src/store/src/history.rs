@@ -1,5 +1,5 @@
-//! The history database: a second server, run by the operator, that takes old samples and events. The main database names it
-//! ([`crate::History`]) and knows how far the move is ([`Progress`]).
+//! The history database: a second database server to which old samples and events are archived. The main
+//! database holds its settings ([`crate::HistorySettings`]) and the archiving progress ([`Progress`]).
 
 mod events;
 mod mover;
@@ -20,52 +20,52 @@ pub(crate) use read::{ANSWER, Seam, Side, TOTAL, old};
 use crate::error::number;
 use crate::{History, StoreError};
 
-/// What a read found, and whether something may be missing: the history database cannot be reached.
+/// The result of a read, and whether it may be incomplete because the history database is unreachable.
 pub(crate) type Found<T> = Result<(T, bool), StoreError>;
 
-/// PURE: what went wrong with a history database, and what to do.
+/// Converts an error from the history database into one that explains the cause and the fix. Pure.
 fn told(history: &History, error: &StoreError) -> StoreError {
     let what = match (error, error.number()) {
         (StoreError::History(text), _) => return StoreError::History(text.clone()),
         (_, Some(1045 | 1698)) => {
-            "refuses the account: its password is another one, or it does not exist; `elpis history set \
-             --password-file FILE` changes the password here"
+            "rejected the account: the password is wrong or the account does not exist; update the \
+             stored password with `elpis history set --password-file FILE`"
                 .to_owned()
         }
         (_, Some(1044 | 1049 | 1142 | 1143 | 1146 | 1227)) => format!(
-            "does not let the account do its work ({}); `elpis history test` says what it lacks",
+            "denied the account access ({}); `elpis history test` shows the missing privileges",
             reason(error)
         ),
         (_, Some(3 | 1021 | 1030 | 1114)) => {
-            format!("cannot store more ({}); make room on its disk", reason(error))
+            format!("cannot store more data ({}); free up space on its disk", reason(error))
         }
         (_, Some(1290 | 1836)) if history.is_here() => {
-            "accepts no writes now: another node is taking over; it goes on in a moment".to_owned()
+            "is not accepting writes while another node takes over; archiving will resume shortly".to_owned()
         }
-        (_, Some(1290 | 1836)) => "accepts no writes now; it is read-only".to_owned(),
-        (StoreError::Migrate(text), _) => format!("cannot get its tables: {text}"),
-        (_, Some(_)) => format!("refused: {}", reason(error)),
+        (_, Some(1290 | 1836)) => "is not accepting writes because it is read-only".to_owned(),
+        (StoreError::Migrate(text), _) => format!("could not be migrated: {text}"),
+        (_, Some(_)) => format!("returned an error: {}", reason(error)),
         _ if reason(error).contains("does not support TLS") => {
-            "offers no encryption; switch it on there, or, where the network between is your own, add \
-             ?ssl-mode=disabled to the address"
+            "does not support TLS; enable TLS on the server or, if you trust the network, add \
+             ?ssl-mode=disabled to the URL"
                 .to_owned()
         }
         _ => {
-            format!("cannot be reached ({}); look whether it runs, and at the network between", reason(error))
+            format!("cannot be reached ({}); check that it is running and that the network connection works", reason(error))
         }
     };
     StoreError::History(match history.is_here() {
-        true => format!("the history database of the nodes {what}"),
+        true => format!("the history database on the nodes {what}"),
         false => format!("the history database {}:{} {what}", history.host, history.port),
     })
 }
 
-/// Without what the product says of its own database.
+/// Returns the underlying error message, without the wording that refers to the main database.
 fn reason(error: &StoreError) -> String {
     match error {
         StoreError::Sql(sqlx::Error::Database(error)) => error.message().to_owned(),
         StoreError::Sql(error) => error.to_string(),
-        StoreError::Timeout { seconds, .. } => format!("no answer within {seconds} s"),
+        StoreError::Timeout { seconds, .. } => format!("no response within {seconds} s"),
         error => error.to_string(),
     }
 }

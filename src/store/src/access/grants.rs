@@ -1,9 +1,10 @@
-//! Which role may do what, table by table: what its statements need, no more. `tests/access.rs` runs the statements of
-//! each role under such an account, and takes each privilege away to see that one of them then fails.
+//! Table privileges for each role: exactly those that its statements need. `tests/access.rs` runs each role's
+//! statements under such an account, and revokes each privilege in turn to check that a statement then fails.
 
 use super::AccessRole;
 
-/// Table; privileges of data server, network server, worker, console. S select, I insert, U update, D delete, P its partitions.
+/// Each table with the privileges of the data server, network server, worker and console, in that order: S =
+/// select, I = insert, U = update, D = delete, P = manage partitions.
 const TABLES: &[(&str, [&str; 4])] = &[
     ("_sqlx_migrations", ["", "", "", "S"]),
     ("cluster_fence", ["SIU", "SIU", "SIU", "SIU"]),
@@ -72,7 +73,7 @@ fn words(letter: char) -> &'static [&'static str] {
     }
 }
 
-/// (table, privileges as SQL lists them).
+/// Returns each table that the role uses, with its privileges as a comma-separated SQL list.
 pub(super) fn of(role: AccessRole) -> impl Iterator<Item = (&'static str, String)> {
     letters(role).map(|(table, letters)| {
         let all: Vec<&str> = letters.chars().flat_map(words).copied().collect();
@@ -80,7 +81,7 @@ pub(super) fn of(role: AccessRole) -> impl Iterator<Item = (&'static str, String
     })
 }
 
-/// (table, privilege), one by one.
+/// Returns the role's privileges as individual (table, privilege) pairs.
 #[cfg(feature = "testdb")]
 pub(crate) fn privileges(role: AccessRole) -> Vec<(&'static str, &'static str)> {
     letters(role)

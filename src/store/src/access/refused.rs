@@ -1,42 +1,44 @@
-//! Why accounts are not made, with the statement that mends it.
+//! Errors from provisioning database accounts, with the SQL statement that fixes them where there is one.
 
 use super::number;
 
-/// Why accounts were not made. Nothing in it is secret.
+/// The reason why accounts could not be provisioned. It contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
-    /// The address cannot be used.
+    /// The database URL, an account name or a password is invalid.
     #[error("{0}")]
     Endpoint(String),
-    /// The server refuses the administration account.
+    /// The server rejected the admin account.
     #[error(
-        "the database refuses the administration account {0}: its password is another one, or it does not exist; set it right there, or give the right one with `elpis cluster database`"
+        "the database rejected the admin account {0}: the password is wrong or the account does not \
+         exist; correct the account in the database, or provide the correct credentials with `elpis \
+         cluster database`"
     )]
     Denied(String),
-    /// It may not do what is needed.
+    /// The admin account lacks a required privilege.
     #[error(
-        "the administration account {account} lacks {what}; run as the database's own administrator: {mend};"
+        "the admin account {account} lacks {what}; run this as the database administrator: {mend};"
     )]
     Lacks {
-        /// `user@host`.
+        /// The account, as `user@host`.
         account: String,
-        /// What it lacks.
+        /// The missing privilege.
         what: &'static str,
-        /// SQL that gives it.
+        /// The SQL statement that grants the privilege.
         mend: String,
     },
-    /// Database or tables are missing.
-    #[error("the database {0} has no schema of this version yet; run `elpis database migrate`")]
+    /// The database or some of its tables are missing.
+    #[error("the database {0} does not have the schema of this version yet; run `elpis database migrate`")]
     NoSchema(String),
-    /// No answer.
-    #[error("the database did not answer within {0} s; it is tried again")]
+    /// The server did not respond within this many seconds.
+    #[error("the database did not respond within {0} s; the operation will be retried")]
     Silent(u64),
-    /// Something else.
-    #[error("the database refused: {0}; it is tried again")]
+    /// Any other database error.
+    #[error("the database returned an error: {0}; the operation will be retried")]
     Failed(String),
 }
 
-/// What was being done.
+/// The provisioning step that failed.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     Account,
@@ -44,7 +46,8 @@ pub(super) enum Step {
 }
 
 impl Step {
-    /// `me` = `user@host`.
+    /// Converts an SQL error from this step into a [`DbAccountError`]. `admin_account` has the form
+    /// `user@host`.
     pub(super) fn refused(self, error: &sqlx::Error, me: &str, database: &str) -> AccessError {
         let quoted = match me.rsplit_once('@') {
             Some((user, host)) => format!("'{user}'@'{host}'"),
@@ -56,7 +59,7 @@ impl Step {
                 lacks("CREATE USER", format!("GRANT CREATE USER ON *.* TO {quoted}"))
             }
             (Step::Grant, Some(1044 | 1142 | 1143 | 1227 | 1410)) => lacks(
-                "the right to give privileges on its tables",
+                "permission to grant privileges on its tables",
                 format!("GRANT ALL PRIVILEGES ON `{database}`.* TO {quoted} WITH GRANT OPTION"),
             ),
             (_, Some(1049 | 1146)) => AccessError::NoSchema(database.to_owned()),
@@ -65,14 +68,14 @@ impl Step {
     }
 }
 
-/// A connection that was not made.
+/// Converts a connection failure into a [`DbAccountError`].
 pub(super) fn connecting(error: &sqlx::Error, user: &str, database: &str) -> AccessError {
     match number(error) {
         Some(1045 | 1698) => AccessError::Denied(user.to_owned()),
         Some(1049) => AccessError::NoSchema(database.to_owned()),
         Some(1044) => AccessError::Lacks {
             account: user.to_owned(),
-            what: "every right on the database",
+            what: "all privileges on the database",
             mend: format!("GRANT ALL PRIVILEGES ON `{database}`.* TO '{user}' WITH GRANT OPTION"),
         },
         _ => AccessError::Failed(error.to_string()),

@@ -9,9 +9,10 @@ use elpis_monitor::alert::{Aggregate, SampleSummary};
 use sqlx::AssertSqlSafe;
 use std::collections::HashMap;
 
-/// The most modules of one query. Each may have a month of samples.
+/// Maximum number of modules in one query. Each may have a month of samples.
 pub const AGGREGATE_MODULES: usize = 32;
-/// An unchanged value is stored again after a day, so the value at any time was stored at most about this long before.
+/// How far back to search for the value in effect at a given time, in seconds. An unchanged value is stored
+/// again after a day, so its last sample is no older than this.
 const CARRIED_S: i64 = 2 * 86_400;
 
 const CARRIED: &str = "SELECT v.id, (SELECT b.data FROM tagent_data b WHERE b.id_agent_module=v.id AND b.utimestamp>=? \
@@ -44,8 +45,9 @@ pub(crate) fn texts() -> Vec<String> {
 }
 
 impl Store {
-    /// An aggregate of each of at most [`AGGREGATE_MODULES`] modules over a period in Unix seconds, both ends included. Modules
-    /// without a value in the period are left out. Samples that were archived to the history database are not read.
+    /// Returns an aggregate for each of at most [`MAX_AGGREGATE_MODULES`] modules over a period in Unix
+    /// seconds, both ends included. Modules without a value in the period are omitted. Samples that were
+    /// archived to the history database are not read.
     pub async fn aggregates(
         &self,
         function: Aggregate,

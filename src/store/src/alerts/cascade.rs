@@ -1,4 +1,4 @@
-//! What stands below a broken agent, and is protected from alerting with it.
+//! Cascade protection: finds the agents whose alerts are suppressed while their parent is down.
 
 use crate::info::is_older;
 use crate::pool::run;
@@ -9,7 +9,8 @@ use elpis_monitor::{AgentId, ModuleId, Severity, plain_name};
 use std::collections::HashMap;
 
 statements! {
-    /// What somebody was told of, or would have been: a downtime of the switch holds its servers back, too.
+    /// Modules with a critical alert that has fired, even if its notification was suppressed. A downtime of a
+    /// switch therefore also suppresses the alerts of the servers behind it.
     BROKEN = "SELECT DISTINCT w.id_agent, w.id_agent_module, m.name, a.alias FROM talert_template_modules w \
         JOIN talert_templates t ON t.id=w.id_alert_template AND t.priority=4 AND t.disabled=0 \
         JOIN tmodule_state s ON s.id_agent_module=w.id_agent_module AND s.status IN (1, 3) \
@@ -21,10 +22,11 @@ statements! {
 }
 
 impl Store {
-    /// Protected agents with their parents, and agents whose critical alerts have fired; empty when none has.
+    /// Returns the protected agents with their parents, and the agents whose critical alerts have fired. The
+    /// result is empty if no critical alert has fired.
     pub async fn cascade(&self) -> Result<HashMap<AgentId, Above>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading what is held back", |c| {
+        run!(conn, "reading alert dependencies", |c| {
             let broken: Vec<(u32, u32, String, String)> =
                 match sqlx::query_as(BROKEN).fetch_all(&mut *c).await {
                     Err(error) if is_older(&error) => Vec::new(),

@@ -1,4 +1,4 @@
-//! Compound alerts, and how they stand now. The tables came with schema 9.
+//! Reads compound alerts and evaluates their current state. The tables were added in schema 9.
 
 use crate::info::is_older;
 use crate::pool::run;
@@ -9,7 +9,7 @@ use elpis_monitor::{AgentId, ModuleId};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
-    // Critical or silent, as for what stands behind a broken agent.
+    // An element is true if its module is critical or unknown, as in cascade protection.
     STANDS = "SELECT c.id_agent_module, e.operation, m.disabled OR a.disabled, s.status IN (1, 3) FROM talert_compound c \
         JOIN talert_compound_elements e ON e.id_alert_compound=c.id \
         LEFT JOIN tagent_module m ON m.id_agent_module=e.id_agent_module AND m.delete_pending=0 \
@@ -23,20 +23,20 @@ statements! {
         LEFT JOIN tagent b ON b.id_agent=m.id_agent ORDER BY c.name, e.position LIMIT 50000";
 }
 
-/// An alert that is made of others.
+/// An alert that combines the states of several modules.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Compound {
-    /// Its name, and that of its module.
+    /// Name of the alert and of its module.
     pub name: String,
-    /// The module that is critical while it has fired; 0 = not stored yet.
+    /// The module that is critical while the alert is firing; 0 = not stored yet.
     pub module: ModuleId,
-    /// Name of the agent to which it belongs.
+    /// Name of the agent that the alert belongs to.
     pub agent: String,
-    /// Its id.
+    /// ID of the agent that the alert belongs to.
     pub owner: AgentId,
-    /// When it fires, as typed.
+    /// The condition, in input syntax.
     pub when: String,
-    /// Modules that it looks at; one that was deleted is named so in `when`.
+    /// The modules that the condition refers to. A deleted module appears as `deleted ID` in `when`.
     pub elements: Vec<ModuleId>,
 }
 
@@ -67,10 +67,11 @@ fn operation_of(stored: &str) -> Operation {
     serde_json::from_value(stored.into()).unwrap_or(Operation::Nop)
 }
 
-/// Module of the compound alert; operation, whether it is disabled (`None` = gone) and whether it is broken of an element.
+/// One element of a compound alert: the alert's module, the operation, whether the element's module is
+/// disabled (`None` = deleted), and whether it is critical or unknown.
 type Stands = (u32, String, Option<i32>, Option<i32>);
 
-/// Whether a compound alert has fired; `None` = one of its modules is gone.
+/// Returns whether a compound alert is firing; `None` = one of its modules was deleted.
 fn stands(rows: &[Stands]) -> Option<bool> {
     if rows.iter().any(|(_, _, disabled, _)| disabled.is_none()) {
         return None;
@@ -78,7 +79,7 @@ fn stands(rows: &[Stands]) -> Option<bool> {
     let counted = rows.iter().filter(|(_, _, disabled, _)| *disabled == Some(0));
     let element = |(at, (_, operation, _, broken)): (usize, &Stands)| {
         let operation = match (at, operation_of(operation)) {
-            // Those before it are disabled: there is nothing to join.
+            // All earlier elements are disabled, so there is no left operand.
             (0, Operation::And) => Operation::Nop,
             (0, Operation::Nand) => Operation::Nor,
             (_, operation) => operation,
@@ -89,7 +90,7 @@ fn stands(rows: &[Stands]) -> Option<bool> {
 }
 
 impl Store {
-    /// All compound alerts, by name.
+    /// Returns all compound alerts, ordered by name.
     pub async fn compounds(&self) -> Result<Vec<Compound>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading compound alerts", |c| {
@@ -100,10 +101,11 @@ impl Store {
         })
     }
 
-    /// Modules of compound alerts, and whether these have fired; `None` = a module that one looks at is gone.
+    /// Returns the module of each compound alert and whether the alert is firing; `None` = a module in its
+    /// condition was deleted.
     pub async fn compounds_now(&self) -> Result<Vec<(ModuleId, Option<bool>)>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading what compound alerts look at", |c| {
+        run!(conn, "reading the states of compound alerts", |c| {
             let rows: Vec<Stands> = match sqlx::query_as(STANDS).fetch_all(&mut *c).await {
                 Err(error) if is_older(&error) => Vec::new(),
                 rows => rows?,

@@ -1,4 +1,5 @@
-//! How values ran before somebody is told: small pictures for all letters that a job has in hand, read at once.
+//! Reads the recent samples for the sparklines in notifications. One query covers all notifications that the
+//! dispatcher is about to send.
 
 use crate::bulk::marks;
 use crate::pool::run;
@@ -8,14 +9,16 @@ use elpis_monitor::graph::{Fold, Graph, Window};
 use sqlx::AssertSqlSafe;
 use std::collections::{BTreeSet, HashMap};
 
-/// Modules that are read at once.
+/// Maximum number of modules in one query.
 const MODULES: usize = 128;
-/// Samples that are read at once: 128 modules with one a minute for six hours.
+/// Maximum number of samples in one query: enough for 128 modules with one sample a minute for six hours.
 const SAMPLES: usize = 50_000;
-/// Seconds after which an unchanged value is stored again.
+/// How far back to search for the initial value, in seconds. An unchanged value is stored again after this
+/// time.
 const CARRIED_S: i64 = 86_400;
 
-/// The value at the start of the window, at time 0, and those within it.
+/// Builds the query for each module's value at the start of the window, reported at time 0, and its samples
+/// within the window.
 pub(super) fn text() -> String {
     format!(
         "(SELECT v.id AS id, 0 AS at, (SELECT b.data FROM tagent_data b WHERE b.id_agent_module=v.id AND b.utimestamp>=? \
@@ -28,8 +31,8 @@ pub(super) fn text() -> String {
 }
 
 impl Store {
-    /// How numbers of these modules ran within a window that lies in the last days. Modules without any are left out, and so are
-    /// all if there are too many samples.
+    /// Returns graphs of the numeric samples of these modules for a window within the last few days. Modules
+    /// without samples are omitted. The result is empty if there are too many samples.
     pub async fn curves(
         &self,
         modules: &[ModuleId],
@@ -39,7 +42,7 @@ impl Store {
         let Some(last) = ids.last().copied() else { return Ok(HashMap::new()) };
         let (from, to) = window.span();
         let mut conn = self.acquire().await?;
-        let rows: Vec<(u32, i64, Option<f64>)> = run!(conn, "reading how values ran", |c| {
+        let rows: Vec<(u32, i64, Option<f64>)> = run!(conn, "reading samples for sparklines", |c| {
             let json = serde_json::Value::from_iter(ids.iter().copied()).to_string();
             let query = sqlx::query_as(AssertSqlSafe(text())).bind(from - CARRIED_S).bind(from).bind(json);
             let marks = ids.iter().copied().chain(std::iter::repeat(last)).take(MODULES);

@@ -1,4 +1,4 @@
-//! What was sent to whom, and how it went, for people.
+//! The notification log: what was sent to which channel, and its delivery status.
 
 use crate::columns::Reader;
 use crate::info::is_older;
@@ -11,9 +11,10 @@ use elpis_monitor::{AgentId, ModuleId};
 use sqlx::mysql::MySqlRow;
 use std::collections::HashMap;
 
-/// Most rows of one answer.
+/// Maximum number of rows in one result.
 const MOST: u32 = 5_000;
-/// Notifications about a silent agent that were queued within this time are listed as one.
+/// Notifications about an agent that stopped reporting are listed as one if they were queued within this many
+/// milliseconds.
 const SAME_SILENCE_MS: i64 = 60_000;
 
 macro_rules! message_select {
@@ -27,69 +28,71 @@ statements! {
     SENT = concat!(message_select!(), "WHERE m.id<? AND (?='' OR m.state=?) ORDER BY m.id DESC LIMIT ?");
     OF_MODULES = concat!(message_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         ON v.id=m.id_agent_module ORDER BY m.id DESC LIMIT ?");
-    /// Undelivered for so long that it is a problem of its own, or waiting for a person.
+    /// Notifications that have failed, need review, or have been undelivered for long enough to count as a
+    /// problem.
     STUCK = "SELECT COALESCE(a.name, ''), COUNT(*), MAX(m.result) FROM tmessage m \
         LEFT JOIN talert_actions a ON a.id=m.id_alert_action WHERE (m.state='failed' AND m.queued_ms>?) OR m.state='held' \
         OR (m.state IN ('queued', 'claimed', 'handing') AND IF(m.tried_ms=0, m.due_ms, m.tried_ms)<?) \
         GROUP BY a.name";
 }
 
-/// Which messages.
+/// Filter for the notification log.
 #[derive(Clone, Debug, Default)]
 pub struct MessageFilter {
-    /// About these modules; empty = all.
+    /// Only notifications about these modules; empty = all.
     pub modules: Vec<ModuleId>,
-    /// In this state; empty = all.
+    /// Only notifications in this state; empty = all.
     pub state: String,
-    /// Older than this one.
+    /// Only notifications with a lower ID than this.
     pub before: Option<u64>,
-    /// At most so many.
+    /// Maximum number of rows.
     pub limit: u32,
 }
 
-/// A message as shown.
+/// An entry of the notification log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageRow {
-    /// Its number.
+    /// Notification ID.
     pub id: u64,
-    /// Name of the way; empty = it is gone.
+    /// Name of the channel; empty if the channel was deleted.
     pub way: String,
-    /// Mail addresses that it went to; empty = a web address, which may be a secret.
+    /// The recipients' email addresses. Empty for other channel types, because a URL may be a secret.
     pub to: String,
-    /// Why.
+    /// Trigger, resolve or test.
     pub kind: MessageKind,
-    /// Agent, 0 = none.
+    /// Agent ID; 0 = none.
     pub agent: AgentId,
-    /// Module, 0 = none.
+    /// Module ID; 0 = none.
     pub module: ModuleId,
-    /// `queued`, `claimed`, `handing`, `sent`, `failed`, `held`, `dropped`.
+    /// Delivery state: `queued`, `claimed`, `handing`, `sent`, `failed`, `held` or `dropped`.
     pub state: String,
-    /// Unix milliseconds.
+    /// When the notification was queued, in Unix milliseconds.
     pub queued_ms: i64,
-    /// When it goes.
+    /// When the notification is scheduled to be sent, in Unix milliseconds.
     pub due_ms: i64,
-    /// When it was taken; 0 = not yet.
+    /// When the receiver accepted the notification, in Unix milliseconds; 0 = not yet.
     pub sent_ms: i64,
-    /// How often it was tried.
+    /// Number of delivery attempts.
     pub tries: u32,
-    /// It may have arrived twice.
+    /// Whether the notification may have been delivered twice.
     pub repeated: bool,
-    /// How it went, in words.
+    /// Human-readable delivery result.
     pub result: String,
-    /// What it is about.
+    /// Details of the alert.
     pub news: News,
-    /// The number of modules that the row stands for: the notifications about a silent agent's modules are listed as one.
+    /// Number of modules that this row represents. Notifications about the modules of an agent that stopped
+    /// reporting are listed as one.
     pub modules: u32,
 }
 
-/// Messages of one way that do not arrive.
+/// Summary of one channel's undelivered notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Undelivered {
-    /// Name of the way.
+    /// Name of the channel.
     pub way: String,
-    /// How many.
+    /// Number of undelivered notifications.
     pub messages: i64,
-    /// Why, in words.
+    /// Human-readable reason.
     pub why: String,
 }
 
@@ -116,8 +119,9 @@ fn message(row: &MySqlRow) -> Result<MessageRow, sqlx::Error> {
     })
 }
 
-/// Lists the notifications about the modules of a silent agent as one row for each rule and channel. `rows`: newest first. The
-/// row has the lowest id of them, so that the next page begins after all of them.
+/// Merges the notifications about the modules of an agent that stopped reporting into one row for each rule
+/// and channel. `rows` is ordered newest first. The merged row has the lowest of their IDs, so that the next
+/// page begins after all of them.
 fn fold_silent_agents(rows: Vec<MessageRow>) -> Vec<MessageRow> {
     let mut folded: Vec<MessageRow> = Vec::with_capacity(rows.len());
     let mut indexes: HashMap<_, usize> = HashMap::new();
@@ -146,18 +150,18 @@ fn fold_silent_agents(rows: Vec<MessageRow>) -> Vec<MessageRow> {
     folded
 }
 
-/// Milliseconds after which a message that did not arrive is a problem.
+/// Time after which an undelivered notification counts as a problem, in milliseconds.
 const STUCK_MS: i64 = 5 * 60_000;
-/// Failed ones are shown for so long.
+/// How long a failed notification is reported as a problem, in milliseconds.
 const SHOWN_MS: i64 = 24 * 3_600_000;
 
 impl Store {
-    /// Messages, newest first.
+    /// Returns the notifications that match the filter, newest first.
     pub async fn messages(&self, f: &MessageFilter) -> Result<Vec<MessageRow>, StoreError> {
         let limit = f.limit.clamp(1, MOST);
         let mut rows = self.message_rows(f, limit).await?;
         if rows.len() == limit as usize && limit < MOST && rows.iter().any(|row| row.news.agent_silent) {
-            // Folding leaves fewer rows than the page has room for.
+            // Merging may leave fewer rows than the page holds, so read more.
             rows = self.message_rows(f, MOST).await?;
         }
         let mut rows = fold_silent_agents(rows);
@@ -167,7 +171,7 @@ impl Store {
 
     async fn message_rows(&self, f: &MessageFilter, limit: u32) -> Result<Vec<MessageRow>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading messages", |c| {
+        run!(conn, "reading notifications", |c| {
             let rows = if f.modules.is_empty() {
                 let query =
                     sqlx::query(SENT).bind(f.before.unwrap_or(u64::MAX)).bind(&f.state).bind(&f.state);
@@ -185,11 +189,12 @@ impl Store {
         })
     }
 
-    /// Messages that have not arrived for five minutes, or never will. `now` is the server clock.
+    /// Returns, for each channel, the notifications that have failed, need review, or have been undelivered
+    /// for five minutes. `now` is the server clock.
     pub async fn undelivered(&self, now: i64) -> Result<Vec<Undelivered>, StoreError> {
         let mut conn = self.acquire().await?;
         let now_ms = now * 1000;
-        run!(conn, "reading messages that do not arrive", |c| {
+        run!(conn, "reading undelivered notifications", |c| {
             let query = sqlx::query_as(STUCK).bind(now_ms - SHOWN_MS).bind(now_ms - STUCK_MS);
             let rows: Vec<(String, i64, String)> = match query.fetch_all(&mut *c).await {
                 Err(error) if is_older(&error) => Vec::new(),

@@ -1,9 +1,9 @@
-//! Messages on their way, for the worker that sends them:
-//! `queued → handing → sent`, or back to `queued`, or `failed`, or `dropped`; `claimed` while the way to them is closed; `held`
-//! until a person decides.
+//! The notification outbox, as the dispatcher uses it. A notification normally passes through `queued →
+//! handing → sent`. It may also return to `queued`, or end as `failed` or `dropped`. It is `claimed` instead
+//! of `handing` if its channel's transport is not ready, and `held` while it needs review by an operator.
 //!
-//! `handing` is committed right before a message is given away. Whoever finds it afterwards knows that it may have
-//! arrived.
+//! `handing` is committed right before a notification is sent. A notification that is later found in this
+//! state may have been delivered.
 
 use super::resolves::copy_to_other_channels;
 use crate::batch::fenced;
@@ -19,9 +19,9 @@ use serde_json::json;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::BTreeMap;
 
-/// No message waits for others for longer.
+/// Maximum group wait, in milliseconds.
 const GATHERS_MS: i64 = 3_600_000;
-/// Messages that are claimed at once.
+/// Maximum number of notifications claimed at once.
 const CLAIMED: u32 = 5_000;
 
 statements! {
@@ -29,12 +29,14 @@ statements! {
     LIMITS = "SELECT id_alert_action, per_minute, hours FROM talert_action_limits";
     /// A channel's `expect` setting is the row `expect:ID` of the delivery settings.
     EXPECTED = "SELECT CAST(SUBSTRING(token, 8) AS UNSIGNED), value FROM tdelivery WHERE token LIKE 'expect:%'";
-    /// What is told later is told only if it is still so. An end goes to those who heard of its begin.
+    /// A postponed trigger is sent only if its problem is still open. A postponed resolve still goes to the
+    /// channels that received the trigger.
     POSTPONE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tmessage m ON m.id=v.id \
         SET m.due_ms=?, m.gather=1, m.later=IF(m.kind='fired', 1, 0)";
-    /// The worker before this one ended midway.
+    /// Requeues the notifications that the previous worker was sending when it stopped.
     FOUND = "UPDATE tmessage SET repeated=IF(state='handing', 1, repeated), state='queued' WHERE state IN ('claimed', 'handing')";
-    /// Nobody has to hear later of what is over or of what somebody has, nor of the end of what they were not told of.
+    /// Notifications that are no longer needed: delayed triggers of resolved or acknowledged problems, and
+    /// resolves whose trigger the channel never received.
     NEEDLESS = "SELECT m.id, IF(m.kind='recovered', 2, p.id_agent_module IS NULL) FROM tmessage m LEFT JOIN (talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template \
         AND t.disabled=0) ON w.id_agent_module=m.id_agent_module AND w.id_alert_template=m.id_alert_template \
         AND w.internal_counter>0 AND w.standby=0 AND w.disabled=0 AND w.begin=m.reference \
@@ -51,8 +53,9 @@ statements! {
     DROP = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', o TINYINT PATH '$.o')) v \
         STRAIGHT_JOIN tmessage m ON m.id=v.id SET m.state='dropped', \
         m.result=ELT(v.o+1, 'somebody had acknowledged it by then', 'it was over by then', 'nobody was told of its begin')";
-    /// With those that may go with others and are not due yet. Not of ways that are busy: one way's backlog must not hide
-    /// the others' messages. Nor what follows a message about the same that is tried again: people would hear the end last.
+    /// Due notifications, and those not yet due that can be grouped with them. Busy channels are skipped, so
+    /// that one channel's backlog cannot hide the notifications of others. A notification is also skipped
+    /// while an earlier one for the same alert awaits a retry, so that the resolve arrives last.
     DUE = "SELECT id, id_alert_action, kind, id_agent, id_agent_module, id_alert_template, reference, queued_ms, due_ms, \
         tried_ms, gather, letter, tries, repeated, rest, token, news, IF(kind='recovered', COALESCE((SELECT MAX(f.sent_ms) \
         FROM tmessage f WHERE f.id_agent_module=m.id_agent_module AND f.id_alert_template=m.id_alert_template \
@@ -76,7 +79,8 @@ statements! {
         STRAIGHT_JOIN tmessage m \
         ON m.id=v.id SET m.state=v.st, m.due_ms=IF(v.st='queued', v.at, m.due_ms), m.sent_ms=IF(v.st='sent', v.at, m.sent_ms), \
         m.repeated=GREATEST(m.repeated, v.re), m.result=v.w, m.rest=v.rest";
-    /// With what follows about the same. Once, however often it is asked for.
+    /// Copies notifications to a fallback channel, with the later queued notifications of the same alert.
+    /// Idempotent.
     OTHERWISE = "INSERT IGNORE INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, \
         reference, times_fired, queued_ms, due_ms, gather, news) SELECT m.id_agent_module, m.id_agent, m.id_alert_template, \
         v.w, m.kind, m.reference, m.times_fired, ?, ?, 1, IF(JSON_VALID(m.news), JSON_REMOVE(m.news, '$.member'), m.news) \
@@ -93,26 +97,26 @@ statements! {
         WHERE e.state='queued' AND e.later=1 AND e.tries=0";
 }
 
-/// A way by which people are told (`talert_actions`).
+/// A notification channel (`talert_actions`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Way {
-    /// Its number.
+    /// Channel ID.
     pub id: u32,
-    /// Its name.
+    /// Channel name.
     pub name: String,
-    /// Mail addresses, or a web address.
+    /// The target, such as email addresses or a URL.
     pub to: String,
-    /// Who listens at the web address.
+    /// The type of service behind the URL.
     pub service: String,
-    /// What that service wants to see, or signs with.
+    /// The service's credential, or the signing key.
     pub secret: Secret,
-    /// The way that is taken when this one fails; 0 = none.
+    /// ID of the fallback channel, which is used when this channel fails; 0 = none.
     pub otherwise: u32,
-    /// Nothing goes this way.
+    /// Whether the channel is disabled and sends nothing.
     pub disabled: bool,
-    /// Messages that it takes a minute; 0 = any number.
+    /// Maximum number of notifications per minute; 0 = no limit.
     pub per_minute: u32,
-    /// When it may be used, as [`elpis_monitor::alert::Window::set_hours`] reads it; empty = always.
+    /// Active hours, such as `08:00-22:00`; empty = always.
     pub hours: String,
     /// Text that a successful HTTP response must contain; empty if any is accepted.
     pub expect: String,
@@ -120,74 +124,77 @@ pub struct Way {
     pub min_interval_s: u32,
 }
 
-/// A message that waits.
+/// A notification that is waiting in the outbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outgoing {
-    /// Its number.
+    /// Notification ID.
     pub id: u64,
-    /// By which way.
+    /// ID of the channel that the notification was queued for.
     pub way: u32,
-    /// The way that carries it: another one where ways take turns.
+    /// ID of the channel that delivers the notification. For an on-call rotation this is the member who is on
+    /// call; otherwise it equals `channel`.
     pub by: u32,
-    /// Why.
+    /// Trigger, resolve or test.
     pub kind: MessageKind,
-    /// Agent, 0 = none.
+    /// Agent ID; 0 = none.
     pub agent: AgentId,
-    /// Module, 0 = none.
+    /// Module ID; 0 = none.
     pub module: ModuleId,
-    /// Rule, 0 = none.
+    /// Rule ID; 0 = none.
     pub rule: u32,
-    /// Which firing.
+    /// The start time of the problem, which identifies it.
     pub reference: i64,
-    /// Since when it waits, Unix milliseconds of the cluster.
+    /// When the notification was queued: cluster time in Unix milliseconds.
     pub queued_ms: i64,
-    /// When it is to go.
+    /// When the notification is scheduled to be sent, in Unix milliseconds.
     pub due_ms: i64,
-    /// When it was tried first; 0 = never.
+    /// Time of the first delivery attempt, in Unix milliseconds; 0 = none yet.
     pub tried_ms: i64,
-    /// It may go with others.
+    /// Whether the notification may be grouped with others.
     pub gather: bool,
-    /// The first of those that it went with before; 0 = it never went.
+    /// ID of the first notification of the group in which this one was last attempted; 0 = never attempted.
     pub letter: u64,
-    /// How often it was tried.
+    /// Number of delivery attempts.
     pub tries: u32,
-    /// It may have arrived already.
+    /// Whether the notification may already have been delivered.
     pub repeated: bool,
-    /// Mail addresses that have not taken it yet; empty = all.
+    /// Email addresses that have not accepted the notification yet; empty = all.
     pub rest: String,
-    /// Whoever has the link with it may acknowledge.
+    /// Token of the acknowledgement link. Anyone who has the link can acknowledge the problem.
     pub token: String,
-    /// What it is about.
+    /// Details of the alert.
     pub news: News,
-    /// Of an end: when somebody was told of its begin, Unix milliseconds; 0 = nobody was yet.
+    /// For a resolve: when its trigger was delivered, in Unix milliseconds; 0 = not yet.
     pub heard_ms: i64,
     /// For a resolve to a rotation: the member who received the last trigger. Earlier releases did not record it.
     pub member: Option<u32>,
 }
 
-/// What became of messages that went together.
+/// The delivery result of a group of notifications that were sent together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handed {
-    /// Their numbers.
+    /// Notification IDs.
     pub ids: Vec<u64>,
-    /// What became of them.
+    /// The new state of the notifications.
     pub fate: Fate,
-    /// In words.
+    /// Human-readable result.
     pub result: String,
-    /// Mail addresses that have not taken it yet; empty = all.
+    /// Email addresses that have not accepted the notification yet; empty = all.
     pub rest: String,
 }
 
-/// What becomes of a message.
+/// The state of a notification after a delivery attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It was taken, at this time (Unix milliseconds).
+    /// The receiver accepted the notification at this time, in Unix milliseconds.
     Sent(i64),
-    /// It is tried again at this time. `true`: it may have arrived.
+    /// Delivery will be retried at this time, in Unix milliseconds. The flag is `true` if the notification
+    /// may already have been delivered.
     Again(i64, bool),
-    /// It will never be taken.
+    /// Delivery failed permanently.
     Failed,
-    /// It may have arrived, and must not arrive twice.
+    /// The notification may have been delivered and must not be delivered twice, so an operator has to
+    /// decide.
     Held,
 }
 
@@ -250,10 +257,10 @@ pub(crate) async fn limits(c: &mut MySqlConnection, ways: &mut [Way]) -> Result<
 }
 
 impl Store {
-    /// All ways, by name.
+    /// Returns all channels, ordered by name.
     pub async fn ways(&self) -> Result<Vec<Way>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading ways", |c| {
+        run!(conn, "reading notification channels", |c| {
             let rows = match sqlx::query(WAYS).fetch_all(&mut *c).await {
                 Err(error) if is_older(&error) => Vec::new(),
                 rows => rows?,
@@ -264,18 +271,19 @@ impl Store {
         })
     }
 
-    /// These messages wait until then, and go as one if they are still to be told.
+    /// Postpones these notifications until `until_ms`. Those that are still needed then are sent as one
+    /// group.
     pub async fn postpone_messages(&self, w: &Writer, ids: &[u64], until_ms: i64) -> Result<(), CommitError> {
         let ids = serde_json::Value::from(ids.to_vec()).to_string();
-        Ok(fenced!(self, w, "postponing messages", |c| {
+        Ok(fenced!(self, w, "postponing notifications", |c| {
             sqlx::query(POSTPONE).bind(&ids).bind(until_ms).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
-    /// Messages that a worker had in hand when it ended wait again.
+    /// Requeues the notifications that a worker was sending when it stopped. Returns their number.
     pub async fn find_messages(&self, w: &Writer) -> Result<u64, CommitError> {
-        Ok(fenced!(self, w, "looking for messages", |c| {
+        Ok(fenced!(self, w, "requeueing interrupted notifications", |c| {
             match sqlx::query(FOUND).execute(&mut *c).await {
                 Err(error) if is_older(&error) => Ok(0),
                 found => Ok(found?.rows_affected()),
@@ -283,8 +291,8 @@ impl Store {
         })?)
     }
 
-    /// Messages that may go now, with those that may join them; none of ways that are `busy`. What nobody has to hear any
-    /// more is dropped before.
+    /// Returns the due notifications and those that can be grouped with them, except for the channels in
+    /// `busy`. Notifications that are no longer needed are cancelled first.
     pub async fn due_messages(
         &self,
         w: &Writer,
@@ -295,7 +303,7 @@ impl Store {
         if !needless.is_empty() {
             let rows: Vec<_> = needless.iter().map(|(id, why)| json!({ "i": id, "o": why })).collect();
             let rows = serde_json::Value::from(rows).to_string();
-            fenced!(self, w, "dropping messages", |c| {
+            fenced!(self, w, "cancelling notifications", |c| {
                 copy_to_other_channels(c, &rows).await?;
                 sqlx::query(DROP).bind(&rows).execute(&mut *c).await?;
                 Ok(())
@@ -304,10 +312,12 @@ impl Store {
         self.waiting_messages(now_ms, busy).await.map_err(CommitError::NotDone)
     }
 
-    /// With the reason, as `DROP` has it. A worker looks four times a second: judges must not wait for its locks.
+    /// Returns the IDs of notifications that are no longer needed, each with the reason code that `CANCEL`
+    /// expects. This is a plain read because the worker polls four times a second, and data servers must not
+    /// wait for its locks.
     async fn needless_messages(&self, now_ms: i64) -> Result<Vec<(u64, i64)>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading messages", |c| {
+        run!(conn, "reading notifications", |c| {
             let query = sqlx::query_as(NEEDLESS).bind(now_ms.div_euclid(1000)).bind(now_ms).bind(CLAIMED);
             match query.fetch_all(&mut *c).await {
                 Err(error) if is_older(&error) => Ok(Vec::new()),
@@ -319,7 +329,7 @@ impl Store {
     async fn waiting_messages(&self, now_ms: i64, busy: &[u32]) -> Result<Vec<Outgoing>, StoreError> {
         let mut conn = self.acquire().await?;
         let busy = serde_json::Value::from(busy.to_vec()).to_string();
-        run!(conn, "reading messages", |c| {
+        run!(conn, "reading notifications", |c| {
             let query = sqlx::query(DUE).bind(&busy).bind(now_ms).bind(now_ms + GATHERS_MS);
             let query = query.bind(now_ms).bind(now_ms).bind(CLAIMED);
             let rows = match query.fetch_all(&mut *c).await {
@@ -332,7 +342,8 @@ impl Store {
         })
     }
 
-    /// Claims groups of messages that are sent through `channel`. `may_arrive`: the attempt starts next.
+    /// Claims groups of notifications that are sent through `channel`. `may_arrive` is `true` if the delivery
+    /// attempt starts next.
     pub async fn take_messages(
         &self,
         w: &Writer,
@@ -347,7 +358,7 @@ impl Store {
             letter.iter().map(move |id| json!({ "i": id, "l": first })).collect::<Vec<_>>()
         };
         let rows = serde_json::Value::from(letters.iter().flat_map(row).collect::<Vec<_>>()).to_string();
-        Ok(fenced!(self, w, "taking messages", |c| {
+        Ok(fenced!(self, w, "claiming notifications", |c| {
             copy_to_other_channels(c, &rows).await?;
             let query = sqlx::query(TAKE).bind(&rows).bind(state).bind(now_ms);
             query.bind(channel).bind(channel).execute(&mut *c).await?;
@@ -355,7 +366,7 @@ impl Store {
         })?)
     }
 
-    /// Writes down what became of messages.
+    /// Records the results of delivery attempts.
     pub async fn settle_messages(&self, w: &Writer, handed: &[Handed]) -> Result<(), CommitError> {
         let row = |handed: &Handed| {
             let (state, at, repeated) = match handed.fate {
@@ -373,13 +384,14 @@ impl Store {
             handed.ids.iter().map(row).collect::<Vec<_>>()
         };
         let rows = serde_json::Value::from(handed.iter().flat_map(row).collect::<Vec<_>>()).to_string();
-        Ok(fenced!(self, w, "settling messages", |c| {
+        Ok(fenced!(self, w, "recording delivery results", |c| {
             sqlx::query(SETTLE).bind(&rows).execute(&mut *c).await?;
             Ok(())
         })?)
     }
 
-    /// These messages go by another way, too: number of the message, and the way.
+    /// Also queues notifications for a fallback channel. Each pair is a notification ID and the fallback
+    /// channel's ID.
     pub async fn redirect_messages(
         &self,
         w: &Writer,
@@ -388,7 +400,7 @@ impl Store {
     ) -> Result<(), CommitError> {
         let rows: Vec<_> = messages.iter().map(|(id, way)| json!({ "i": id, "w": way })).collect();
         let rows = serde_json::Value::from(rows).to_string();
-        Ok(fenced!(self, w, "redirecting messages", |c| {
+        Ok(fenced!(self, w, "queueing notifications for fallback channels", |c| {
             sqlx::query(OTHERWISE).bind(now_ms).bind(now_ms).bind(&rows).execute(&mut *c).await?;
             sqlx::query(ESCALATE_NOW).bind(&rows).bind(now_ms).execute(&mut *c).await?;
             Ok(())

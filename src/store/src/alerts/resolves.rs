@@ -8,17 +8,18 @@ use crate::{CommitError, Store, StoreError, Writer};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 
-/// The most alerts that one call closes.
+/// Maximum number of alerts that one call closes.
 const MAX_ORPHANS: u32 = 5_000;
 
 statements! {
-    /// Alerts that are counting or open, although their module or rule is gone.
+    /// Alerts that are pending or open although their module or rule was deleted.
     ORPHANS = "SELECT w.id_agent_module, w.id_alert_template, w.begin, w.firings, CAST(COALESCE(t.recovery_notify, 1) AS SIGNED), \
         CAST(IF(t.id IS NULL, 0, IF(EXISTS (SELECT 1 FROM tagent a WHERE a.id_agent=w.id_agent), 1, 2)) AS SIGNED) \
         FROM talert_template_modules w LEFT JOIN talert_templates t ON t.id=w.id_alert_template \
         LEFT JOIN tagent_module m ON m.id_agent_module=w.id_agent_module AND m.delete_pending=0 \
         WHERE w.internal_counter>0 AND (t.id IS NULL OR m.id_agent_module IS NULL) LIMIT ?";
-    /// One resolve for each channel with a trigger, with the content of the last one. The unique key drops the others.
+    /// Queues one resolve for each channel that has a trigger, with the payload of the last trigger. The
+    /// unique key drops the other rows.
     RESOLVE_ORPHANS = "INSERT IGNORE INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, \
         reference, times_fired, queued_ms, due_ms, gather, news) SELECT f.id_agent_module, f.id_agent, f.id_alert_template, \
         f.id_alert_action, 'recovered', f.reference, v.n, ?, ?, f.gather, \
@@ -28,7 +29,8 @@ statements! {
         AND f.id_alert_template=v.t AND f.kind='fired' AND f.reference=v.b AND f.state<>'dropped' \
         WHERE v.r=1 AND NOT EXISTS (SELECT 1 FROM tmessage o WHERE o.id_agent_module=v.m AND o.id_alert_template=v.t \
         AND o.id_alert_action=f.id_alert_action AND o.kind='recovered' AND o.reference=v.b) ORDER BY f.id DESC";
-    /// Unless a data server has meanwhile stored another firing; the next call resolves that one.
+    /// Deletes the alert states, unless a data server has stored another firing in the meantime; the next
+    /// call resolves that one.
     DELETE_ORPHANS = "DELETE w FROM JSON_TABLE(?, '$[*]' COLUMNS (m INT UNSIGNED PATH '$.m', t INT UNSIGNED PATH '$.t', \
         b BIGINT PATH '$.b', n INT UNSIGNED PATH '$.n')) v STRAIGHT_JOIN talert_template_modules w ON w.id_agent_module=v.m \
         AND w.id_alert_template=v.t AND w.begin=v.b AND w.firings=v.n";
@@ -57,8 +59,9 @@ statements! {
         ORDER BY l.id DESC LIMIT 1)";
 }
 
-/// Copies resolves to every other channel that has a trigger of the same problem and no resolve, such as a fallback channel.
-/// Called before a resolve is first sent or cancelled. `messages`: a JSON list of objects with the message's id in `i`.
+/// Copies resolves to every other channel that has a trigger of the same problem and no resolve, such as a
+/// fallback channel. Called before a resolve is first sent or cancelled. `notifications` is a JSON list of
+/// objects with the notification's ID in `i`.
 pub(super) async fn copy_to_other_channels(
     c: &mut MySqlConnection,
     messages: &str,
@@ -69,9 +72,11 @@ pub(super) async fn copy_to_other_channels(
 }
 
 impl Store {
-    /// Closes the alerts of deleted modules, agents and rules, and queues their resolves. Returns how many it closed.
+    /// Closes the alerts of deleted modules, agents and rules, and queues their resolves. Returns the number
+    /// of closed alerts.
     ///
-    /// The deleting transaction cannot do that: a data server may still store a trigger until it has read of the deletion.
+    /// The deleting transaction cannot do this, because a data server may still store a trigger until it
+    /// learns of the deletion.
     pub async fn resolve_orphaned_alerts(&self, w: &Writer, now_ms: i64) -> Result<usize, CommitError> {
         let orphans = self.orphaned_alerts().await.map_err(CommitError::NotDone)?;
         if orphans.is_empty() {

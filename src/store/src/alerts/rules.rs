@@ -1,4 +1,5 @@
-//! Rules and downtimes as the judge needs them: all at once, and again only when an operator has changed something.
+//! Loads alert rules and downtimes for the data server: all at once, and again only after an operator has
+//! changed them.
 
 use crate::columns::Reader;
 use crate::info::is_older;
@@ -10,7 +11,7 @@ use elpis_monitor::{GroupId, Severity};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::BTreeMap;
 
-/// Every change of what this file reads raises it.
+/// Increments the revision. Must run with every change to the data that this module reads.
 pub(crate) const RAISE: &str = "INSERT INTO tconfig (token, value) VALUES ('alerts_revision', '1') \
     ON DUPLICATE KEY UPDATE value=CAST(value AS UNSIGNED)+1";
 
@@ -27,13 +28,13 @@ statements! {
     NESTED = "SELECT id_group, parent, disabled FROM tgroup";
 }
 
-/// The judges read rules and downtimes again.
+/// Increments the alerting revision, so that the data servers reload rules and downtimes.
 pub(crate) async fn renewed(c: &mut MySqlConnection) -> Result<(), sqlx::Error> {
     sqlx::query(RAISE).execute(&mut *c).await?;
     Ok(())
 }
 
-/// A group with all that stand in it; 0 = no group, which means all of them.
+/// Returns a group and all its descendants. Group 0 means no group filter and yields an empty list.
 fn groups_within(groups: &[(u32, u32, u8)], of: u32) -> Vec<GroupId> {
     let mut within: Vec<u32> = if of == 0 { Vec::new() } else { vec![of] };
     let mut at = 0;
@@ -102,7 +103,7 @@ async fn add_fields(c: &mut MySqlConnection, rules: &mut [Rule]) -> Result<(), s
     Ok(())
 }
 
-/// The minimum intervals of the channels that have one, in seconds.
+/// Returns the minimum interval, in seconds, of each channel that has one.
 pub(crate) async fn min_intervals(c: &mut MySqlConnection) -> Result<BTreeMap<u32, u32>, sqlx::Error> {
     match sqlx::query_as::<_, (u32, u32)>(MIN_INTERVALS).fetch_all(&mut *c).await {
         Err(error) if is_older(&error) => Ok(BTreeMap::new()),
@@ -122,7 +123,7 @@ pub(crate) async fn read(
     c: &mut MySqlConnection,
     known: Option<u64>,
 ) -> Result<Option<Alerting>, StoreError> {
-    // First: what changes meanwhile is read again.
+    // Read the revision first, so that a concurrent change causes another reload.
     let revision: Option<String> = sqlx::query_scalar(REVISION).fetch_optional(&mut *c).await?;
     let revision = revision.and_then(|value| value.parse().ok()).unwrap_or(0);
     if known == Some(revision) {
@@ -146,7 +147,7 @@ pub(crate) async fn read(
 }
 
 impl Store {
-    /// Rules and downtimes; `None` = as in the revision that is known.
+    /// Returns the rules and downtimes; `None` = unchanged since the `known` revision.
     pub async fn alerting(&self, known: Option<u64>) -> Result<Option<Alerting>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading alert rules", |c| {

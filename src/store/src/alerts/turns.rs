@@ -1,19 +1,20 @@
-//! Who has the turn, where ways take turns.
+//! Determines which member of an on-call rotation is on call.
 
 use super::Way;
 use elpis_monitor::alert::Rota;
 
-/// Whoever carries what goes by a way that others take turns at.
+/// The current shift of an on-call rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn<'a> {
-    /// The one whose turn it is; the next one that can, where that way is switched off.
+    /// The member who is on call, or the next enabled member if that channel is disabled.
     pub way: &'a Way,
-    /// When the next turn begins, local Unix seconds.
+    /// Start of the next shift, in local Unix seconds.
     pub until: i64,
 }
 
 impl<'a> Turn<'a> {
-    /// At `local_s`, local Unix seconds. `None`: the way is somebody's own, or none of those that take turns can.
+    /// Returns the shift of `rotation_channel` at `local_s`, in local Unix seconds. `None` = the channel is
+    /// not a rotation, or none of its members exists and is enabled.
     pub fn at(ways: &'a [Way], of: &Way, local_s: i64) -> Option<Turn<'a>> {
         let rota = Rota::typed(&of.to)?.ok()?;
         let named = |name: &str| ways.iter().find(|way| way.name.to_lowercase() == name.to_lowercase());

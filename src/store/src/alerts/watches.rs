@@ -34,7 +34,7 @@ const DETAIL: Bulk = Bulk {
         detail=VALUES(detail)",
     repeatable: true,
 };
-/// A message stands once, whoever writes it again.
+/// Inserts notifications. Writing the same notification again has no effect.
 const MESSAGES: Bulk = Bulk {
     head: "INSERT IGNORE INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, reference, \
         times_fired, queued_ms, due_ms, gather, later, news) VALUES ",
@@ -49,7 +49,7 @@ const OVER: Bulk = Bulk {
     repeatable: true,
 };
 
-/// Those that an operator's changes need.
+/// Returns the statements that operator commands use.
 #[cfg(feature = "testdb")]
 pub(crate) fn of_operators() -> Vec<String> {
     vec![MESSAGES.text(2)]
@@ -63,38 +63,39 @@ pub(crate) fn of_results() -> Vec<String> {
     texts
 }
 
-/// What a batch writes about alerts.
+/// The alert changes that a batch writes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Alerts {
-    /// States that have changed, by module and rule.
+    /// Changed alert states, by module and rule.
     pub watches: BTreeMap<AlertKey, (AgentId, AlertState)>,
-    /// To be sent.
+    /// Notifications to queue.
     pub messages: Vec<Message>,
-    /// Modules whose acknowledgement is over, and when that was made: a newer one stands.
+    /// Modules whose acknowledgement has ended, each with the time of that acknowledgement, so that a newer
+    /// one is not deleted.
     pub over: BTreeMap<ModuleId, i64>,
 }
 
 impl Alerts {
-    /// Nothing to write.
+    /// Returns whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.watches.is_empty() && self.messages.is_empty() && self.over.is_empty()
     }
 }
 
-/// Why somebody is told.
+/// The reason for a notification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MessageKind {
-    /// An alert has fired.
+    /// An alert has fired (a trigger).
     #[default]
     Fired,
-    /// Its trouble is over.
+    /// The problem has been resolved (a resolve).
     Recovered,
-    /// Somebody wants to see whether messages arrive.
+    /// An operator is testing the channel.
     Test,
 }
 
 impl MessageKind {
-    /// As stored and shown.
+    /// Returns the name that is stored and displayed.
     pub fn as_str(self) -> &'static str {
         match self {
             MessageKind::Fired => "fired",
@@ -109,35 +110,37 @@ impl MessageKind {
     }
 }
 
-/// A message to be sent.
+/// A notification to add to the outbox.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
-    /// Module, 0 = none.
+    /// Module ID; 0 = none.
     pub module: ModuleId,
-    /// Agent, 0 = none.
+    /// Agent ID; 0 = none.
     pub agent: AgentId,
-    /// Rule, 0 = none.
+    /// Rule ID; 0 = none.
     pub rule: u32,
-    /// Way.
+    /// Channel ID.
     pub way: u32,
-    /// Why.
+    /// Trigger, resolve or test.
     pub kind: MessageKind,
-    /// When the trouble began: its name. With `fired`: each firing is told once.
+    /// The start time of the problem, which identifies it. Together with `firings` it ensures that each
+    /// firing is notified once.
     pub reference: i64,
-    /// Firings since then.
+    /// Number of firings since the problem began.
     pub fired: u32,
-    /// Cluster time, Unix milliseconds.
+    /// When the notification was queued: cluster time in Unix milliseconds.
     pub queued_ms: i64,
-    /// Seconds that it waits for others.
+    /// Group wait, in seconds.
     pub gather_s: u32,
-    /// Seconds after which it is sent if the trouble lasts and nobody has acknowledged it; 0 = in any case.
+    /// Escalation delay in seconds, after which the notification is sent if the problem is still open and
+    /// unacknowledged; 0 = send unconditionally.
     pub after_s: u32,
-    /// What it is about.
+    /// Details of the alert.
     pub news: News,
 }
 
 impl Message {
-    /// The outbox row of a notification that is queued at this cluster time, in Unix milliseconds.
+    /// Builds the outbox row for a notification that is queued at this cluster time, in Unix milliseconds.
     pub fn of(notification: Notification, queued_ms: i64) -> Message {
         let Notification {
             agent,
@@ -183,7 +186,7 @@ pub(crate) fn bind(q: &mut Binder, m: &Message) {
     q.add(serde_json::to_string(&m.news).unwrap_or_default());
 }
 
-/// New messages.
+/// Adds notifications to the outbox.
 pub(crate) async fn tell(c: &mut MySqlConnection, messages: &[Message]) -> Result<(), sqlx::Error> {
     MESSAGES.run(c, messages, |message| message.news.data.len() + 600, bind).await
 }
@@ -246,7 +249,8 @@ fn problem(row: &MySqlRow) -> Result<(AgentId, (ModuleId, Acknowledged)), sqlx::
     Ok((agent, (module, Acknowledged { status, at: r.take()?, until: r.take()? })))
 }
 
-/// The rows of a query for agents by shard or id; none if the schema does not have its table yet.
+/// Runs a query for agents selected by shard or ID. Returns no rows if the schema does not have the table
+/// yet.
 async fn rows_of(
     c: &mut MySqlConnection,
     head: &str,
@@ -263,7 +267,8 @@ async fn rows_of(
     }
 }
 
-/// The alerts of agents by shard or id. Agents without any are left out.
+/// Loads the alert states and acknowledgements of agents selected by shard or ID. Agents that have neither
+/// are omitted.
 pub(crate) async fn load(
     c: &mut MySqlConnection,
     column: &'static str,
@@ -274,7 +279,7 @@ pub(crate) async fn load(
     if !states.is_empty() {
         for row in rows_of(c, DETAILS, column, keys).await? {
             let (_, module, rule, json): (u32, u32, u32, String) = sqlx::FromRow::from_row(&row)?;
-            // One that cannot be read is derived from the counters.
+            // A detail that cannot be parsed is derived from the counters instead.
             details.extend(serde_json::from_str(&json).ok().map(|detail| ((ModuleId(module), rule), detail)));
         }
     }

@@ -1,4 +1,4 @@
-//! Adding agents by hand, and other settings for them.
+//! Commands that add agents manually and change their settings.
 
 use super::checks::named;
 use super::modules::AGENTS;
@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
-/// The setting that is kept by a column of its own.
+/// The setting whose override is stored in a column of its own (`fixed_ip`).
 const ADDRESS: &str = "address";
-/// Agents that one order may change.
+/// Maximum number of agents that one command may change.
 const MOST: usize = 10_000;
 
 statements! {
@@ -33,24 +33,24 @@ statements! {
         a.custom_id=v.cu";
 }
 
-/// Locks the row of an agent.
+/// Reads an agent and locks its row.
 pub(super) async fn locked(c: &mut MySqlConnection, agent: AgentId) -> Result<Agent, Stop> {
     let row = sqlx::query(LOCK).bind(agent.0).fetch_optional(&mut *c).await?;
     let row = row.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?;
     Ok(columns::agent(&mut Reader::new(&row))?.0)
 }
 
-/// Adds an agent that has neither files nor checks yet; one of that name stays as it is.
+/// Adds an agent that has no reports or checks yet. An existing agent with this name is left unchanged.
 #[derive(Clone, Debug)]
 pub struct AddAgent {
-    /// Its name.
+    /// Agent name.
     pub name: String,
-    /// Its other settings.
+    /// The agent's other settings.
     pub wanted: Wanted,
 }
 
 impl Command for AddAgent {
-    /// `true` = new.
+    /// The agent's ID, and whether the agent was created.
     type Done = (AgentId, bool);
     const DOING: &'static str = "adding an agent";
 
@@ -62,7 +62,7 @@ impl Command for AddAgent {
             || name.chars().any(char::is_control)
         {
             let text = format!(
-                "{:?} is no name of an agent: it has 1 to 255 characters, no blank at its ends",
+                "{:?} is not a valid agent name: use 1 to 255 characters, with no space at either end",
                 self.name
             );
             return Err(StoreError::Invalid(text));
@@ -74,7 +74,7 @@ impl Command for AddAgent {
         if let Some(id) = names::exact_agent(c, &self.name).await? {
             return Ok(Applied { done: (id, false), touched: Vec::new() });
         }
-        // Nothing has been heard of it.
+        // The agent has never reported.
         let agent = Agent { address: String::new(), last_contact: 0, ..named(&self.name, now) };
         let id = insert_agent(c, &agent, "the console", now).await?;
         if !self.wanted.is_empty() {
@@ -84,7 +84,7 @@ impl Command for AddAgent {
     }
 }
 
-/// Changes settings of agents: all of them or none.
+/// Changes the settings of agents atomically.
 #[derive(Clone, Debug)]
 pub struct SetAgents(pub Vec<Change<AgentId>>);
 
@@ -96,7 +96,7 @@ impl Command for SetAgents {
         match self.0.len() {
             n if n > MOST => {
                 let text =
-                    format!("{n} agents are more than {MOST}, the most that one order may change; split it");
+                    format!("cannot change {n} agents at once, the limit is {MOST}; split the request");
                 Err(StoreError::Invalid(text))
             }
             _ => Ok(()),
@@ -108,7 +108,7 @@ impl Command for SetAgents {
     }
 }
 
-/// Changes settings of agents; gives back those that have others now.
+/// Applies the updates and returns the agents that changed.
 pub(super) async fn set(
     c: &mut MySqlConnection,
     changes: &[Change<AgentId>],
@@ -121,7 +121,7 @@ pub(super) async fn set(
         .map(|row| columns::agent(&mut Reader::new(row)).map(|(agent, _)| agent))
         .collect::<Result<_, _>>()?;
     if let ([only], true) = (changes, stand.is_empty()) {
-        return Err(StoreError::NotFound(format!("agent {}; `elpis agent list` shows all", only.id)).into());
+        return Err(StoreError::NotFound(format!("agent {}; `elpis agent list` lists all agents", only.id)).into());
     }
     let groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
     let groups: HashMap<u32, String> = groups.into_iter().collect();
@@ -151,7 +151,7 @@ pub(super) async fn set(
         let mut changed =
             change(AGENT, &mut after, &typed).map_err(|why| StoreError::Invalid(format!("{what}: {why}")))?;
         if after.parent != before.parent && !after.parent.is_empty() {
-            // Its name, however it was typed: whoever takes this back compares it.
+            // Record the parent's canonical name instead of the input, because an undo compares against it.
             if !named.contains_key(&after.parent) {
                 let id = names::agent(c, &after.parent).await?;
                 let (_, name) = sqlx::query_as::<_, (u32, String)>(PARENTS)
@@ -194,7 +194,7 @@ pub(super) async fn set(
         let counts = |a: &AgentSettings| (a.agent.parent, a.own.cascade_module.clone());
         if !after.parent.is_empty() && counts(&after) != counts(&before) {
             let whose = format!("{what}: its parent {}", after.parent);
-            let other = "set cascade_module to one that it has, or to nothing for any";
+            let other = "set cascade_module to one of the parent's modules, or leave it empty for any module";
             has_module(c, after.agent.parent, &after.own.cascade_module, (&whose, other)).await?;
         }
         if after.own != before.own {
@@ -206,7 +206,7 @@ pub(super) async fn set(
     }
     if !agents.is_empty() {
         let json = Value::Array(agents.iter().map(row).collect()).to_string();
-        // First: it looks at what stands.
+        // Must run before the update, because it reads the old values.
         sqlx::query(write::RESCHEDULE).bind(now).bind(&json).execute(&mut *c).await?;
         sqlx::query(UPDATE).bind(&json).execute(&mut *c).await?;
         own::write(c, &owned).await?;
@@ -215,7 +215,8 @@ pub(super) async fn set(
     Ok(touched)
 }
 
-/// Refuses the name of a module that the agent does not have. One without modules gets them later.
+/// Fails if the agent has no module with this name. An agent without any modules is accepted, because it gets
+/// them later.
 async fn has_module(
     c: &mut MySqlConnection,
     agent: AgentId,
@@ -233,7 +234,8 @@ async fn has_module(
     }
 }
 
-/// What its files would set again with the next one stays as it is wanted here.
+/// Turns changed settings that the next report would overwrite into overrides, and removes the `cleared`
+/// ones. Returns the new overrides.
 fn keep(
     own: &mut AgentOwn,
     changed: &[elpis_monitor::setting::Changed],
@@ -251,7 +253,7 @@ fn keep(
     kept
 }
 
-/// As `UPDATE` and the statement that moves slots read it.
+/// Serializes an agent for `UPDATE` and for the statement that reschedules slots.
 fn row(a: &Agent) -> Value {
     json!({
         "i": a.id.0, "al": a.alias, "gr": a.group.0, "pa": a.parent.0, "co": a.comments, "ad": a.address,

@@ -1,4 +1,4 @@
-//! Adding network checks, copying them, and running one at once.
+//! Commands that add network checks, copy them, and run one immediately.
 
 use super::remove::{standing, touch};
 use super::{Act, Applied, Command, Touched, names};
@@ -19,23 +19,24 @@ statements! {
 /// A check to add.
 #[derive(Clone, Debug)]
 pub struct NewCheck {
-    /// Name of the agent, made if it is missing; `None` = the agent named after the check's target.
+    /// Name of the agent, which is created if necessary; `None` = the agent named after the check's target.
     pub agent: Option<String>,
-    /// The module: name, network type, `check`; agent, id and position are given by the store.
+    /// The module, with its name, network type and `check`. The store assigns the agent, ID and position.
     pub module: Module,
 }
 
-/// Adds checks; one that stands with the same settings stays as it is. A name that something else has is refused.
+/// Adds checks. An existing check with the same settings is left unchanged. Fails if a different module
+/// already has the name.
 #[derive(Clone, Copy, Debug)]
 pub struct AddChecks<'a>(pub &'a [NewCheck]);
 
 impl AddChecks<'_> {
-    /// Checks that one transaction carries.
+    /// Maximum number of checks in one transaction.
     pub const MOST: usize = 500;
 }
 
 impl Command for AddChecks<'_> {
-    /// As they stand, in the order asked for; `true` = new.
+    /// The stored modules in request order, each with whether it was created.
     type Done = Vec<(Module, bool)>;
     const DOING: &'static str = "adding checks";
 
@@ -46,12 +47,13 @@ impl Command for AddChecks<'_> {
             let is_check = check.module.module_type.is_network() && check.module.is_check();
             if !is_check || name.is_empty() || name.len() > 255 {
                 return Err(StoreError::Invalid(format!(
-                    "the check {:?} needs a network type, and an agent or a target of at most 255 bytes",
+                    "the check {:?} requires a network module type, and an agent name or a target of \
+                     at most 255 bytes",
                     check.module.name
                 )));
             }
             if check.module.name.is_empty() || check.module.name.chars().count() > 600 {
-                return Err(StoreError::Invalid("the name of a check has 1 to 600 characters".to_owned()));
+                return Err(StoreError::Invalid("a check name must have 1 to 600 characters".to_owned()));
             }
         }
         Ok(())
@@ -59,19 +61,19 @@ impl Command for AddChecks<'_> {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Done>, Stop> {
         let checks = self.0;
-        // By agent, in name order.
+        // Group by agent, in name order.
         let mut by_agent: BTreeMap<String, Vec<usize>> = BTreeMap::new();
         for (i, check) in checks.iter().enumerate() {
             let target = check.module.check.as_ref().map(|c| c.target.clone()).unwrap_or_default();
             by_agent.entry(check.agent.clone().unwrap_or(target)).or_default().push(i);
         }
-        // Agents first, then counters and rows in id order, as every writer locks them.
+        // Lock agents first, then counters and rows in ID order, like every other writer.
         let mut agents: BTreeMap<AgentId, (String, Vec<usize>)> = BTreeMap::new();
         for (name, list) in by_agent {
             let id = insert_agent(c, &named(&name, now), "the console", now).await?;
             agents.entry(id).or_insert_with(|| (name, Vec::new())).1.extend(list);
         }
-        // All counters before the first agent's row, as a batch takes them.
+        // Lock all counters before the first agent's row, in the same order as a batch.
         for id in agents.keys() {
             sqlx::query(COUNT_ROW).bind(id.0).execute(&mut *c).await?;
         }
@@ -93,7 +95,7 @@ impl Command for AddChecks<'_> {
     }
 }
 
-/// A check that stands is what is asked for.
+/// Returns whether an existing check has the requested type and settings.
 fn is_same(stands: &Module, asked: &Module) -> bool {
     let plain = |module: &Module| module.check.clone().map(|check| Check { forced: false, ..check });
     stands.module_type == asked.module_type && plain(stands) == plain(asked)
@@ -102,16 +104,16 @@ fn is_same(stands: &Module, asked: &Module) -> bool {
 fn taken(stands: &Module) -> StoreError {
     let what = match &stands.check {
         Some(check) => format!("a check of {}", check.target),
-        None => "fed by its files".to_owned(),
+        None => "reported by the agent".to_owned(),
     };
     StoreError::Taken(format!(
-        "this check was not added: the agent has a module {:?} already (id {}, {what}); give the check another name, or \
-         delete that module first",
+        "the check was not added: the agent already has a module {:?} (ID {}, {what}); choose another \
+         name for the check, or delete that module first",
         stands.name, stands.id
     ))
 }
 
-/// An agent that exists because something about it is checked, or because somebody wants it.
+/// Returns a default agent with this name, for agents that are created for a check or by an operator.
 pub(super) fn named(name: &str, now: i64) -> Agent {
     Agent {
         name: name.to_owned(),
@@ -125,17 +127,18 @@ pub(super) fn named(name: &str, now: i64) -> Agent {
     }
 }
 
-/// Gives an agent the checks that another one has. A target that is the old agent's address becomes the new one's.
+/// Copies one agent's checks to another agent. A target that is the source agent's address becomes the
+/// destination agent's address.
 #[derive(Clone, Debug)]
 pub struct CopyChecks {
-    /// The agent that has them, as people name it.
+    /// The source agent: its name, alias or `id:N`.
     pub from: String,
-    /// The agent that gets them.
+    /// The destination agent: its name, alias or `id:N`.
     pub to: String,
 }
 
 impl Command for CopyChecks {
-    /// How many are new.
+    /// Number of checks created.
     type Done = usize;
     const DOING: &'static str = "copying checks";
 
@@ -168,22 +171,22 @@ impl Command for CopyChecks {
     }
 }
 
-/// Has a network check run once, as soon as its owner reads the change.
+/// Runs a network check once, as soon as the node that owns it reads the change.
 #[derive(Clone, Copy, Debug)]
 pub struct RunCheck(pub ModuleId);
 
 impl Command for RunCheck {
     type Done = ();
-    const DOING: &'static str = "forcing a run";
+    const DOING: &'static str = "forcing a check run";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
         let module = self.0;
         let stands = standing(c, module).await?;
         if stands.kind != u16::from(ServerKind::Network.number()) {
-            let text = format!("module {module} is no network check: its agent sends it when it sends it");
+            let text = format!("module {module} is not a network check: its agent reports it on its own schedule");
             return Err(StoreError::Invalid(text).into());
         }
-        // The agent's row comes before its modules' in every writer's order.
+        // Every writer locks the agent's row before the rows of its modules.
         let alias = touch(c, stands.agent).await?;
         sqlx::query(FORCE).bind(module.0).execute(&mut *c).await?;
         Ok(Applied::one((), Touched::new(Act::Run, "module", module.0, &stands.name).of(&alias)))

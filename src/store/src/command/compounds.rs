@@ -1,4 +1,5 @@
-//! Alerts that are made of others: made, changed, deleted. Each has a module, which rules, pages and people treat as any other.
+//! Commands that create, change and delete compound alerts. Each compound alert has a module, which rules,
+//! pages and users treat like any other module.
 
 use super::remove::DeleteModule;
 use super::{Act, Applied, Command, Touched, names};
@@ -17,7 +18,7 @@ statements! {
     INSERT_COMPOUND = "INSERT INTO talert_compound (name, id_agent_module) VALUES (?, ?)";
     COMPOUND_ID = "SELECT id FROM talert_compound WHERE id_agent_module=?";
     DROP_ELEMENTS = "DELETE FROM talert_compound_elements WHERE id_alert_compound=?";
-    // Also those whose module was deleted as any other.
+    // Deletes every compound alert whose module was deleted, even if it was deleted like an ordinary module.
     DROP_COMPOUNDS = "DELETE c, e FROM talert_compound c LEFT JOIN talert_compound_elements e ON e.id_alert_compound=c.id \
         LEFT JOIN tagent_module m ON m.id_agent_module=c.id_agent_module AND m.delete_pending=0 WHERE m.id_agent_module IS NULL";
 }
@@ -31,12 +32,13 @@ pub(super) const ELEMENTS: Bulk = Bulk {
 
 /// Settings of compound alerts.
 pub static COMPOUND: &[Setting<Compound>] = &[
-    setting!("agent", "Agent", ..=255, "Agent to which it belongs; it stays there", |c| c.agent),
+    setting!("agent", "Agent", ..=255, "The agent that the compound alert belongs to; it cannot be changed later", |c| c.agent),
     setting!(
         "when",
-        "When",
+        "Condition",
         Typed::Text,
-        "Modules that have to be critical or silent: \"ping on web-1 and ping on web-2\", with and, or, xor, not, read from left to right",
+        "Modules that must be critical or have no data, such as \"ping on web-1 and ping on web-2\". \
+         Combine them with and, or, xor and not; the condition is evaluated from left to right",
         |c| c.when.clone(),
         |c, typed| {
             elements_typed(typed)?;
@@ -45,12 +47,12 @@ pub static COMPOUND: &[Setting<Compound>] = &[
     ),
 ];
 
-/// Makes a compound alert, or changes the one of this name.
+/// Creates a compound alert, or updates the existing one with this name.
 #[derive(Clone, Debug)]
 pub struct PutCompound {
-    /// Its name.
+    /// Name of the compound alert.
     pub name: String,
-    /// What is to become of it.
+    /// The settings to apply.
     pub wanted: Wanted,
 }
 
@@ -59,7 +61,7 @@ fn invalid(text: String) -> Stop {
 }
 
 impl Command for PutCompound {
-    /// Its module.
+    /// The compound alert's module.
     type Done = ModuleId;
     const DOING: &'static str = "changing a compound alert";
 
@@ -67,7 +69,7 @@ impl Command for PutCompound {
         match line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
             _ => Err(StoreError::Invalid(format!(
-                "{:?} is no name of an alert: it has 1 to 100 characters",
+                "{:?} is not a valid alert name: use 1 to 100 characters",
                 self.name
             ))),
         }
@@ -83,17 +85,19 @@ impl Command for PutCompound {
             .map_err(|why| invalid(format!("compound alert {name}: {why}")))?;
         if after.agent.is_empty() || after.when.is_empty() {
             return Err(invalid(format!(
-                "compound alert {name}: say to which agent it belongs (`agent`), and `when` it fires"
+                "compound alert {name}: specify the agent that it belongs to (`agent`) and its \
+                 condition (`when`)"
             )));
         }
         if let Some(stands) = stands.filter(|stands| stands.agent != after.agent) {
             if names::agent(c, &after.agent).await? != stands.owner {
                 return Err(invalid(format!(
-                    "compound alert {name} belongs to agent {}; delete it and make one there",
+                    "compound alert {name} belongs to agent {}; to move it, delete it and create it on \
+                     the other agent",
                     stands.agent
                 )));
             }
-            // The same one by another name.
+            // The same agent, referred to by another name.
             after.agent.clone_from(&stands.agent);
             changed.retain(|one| one.name != "agent");
         }
@@ -113,7 +117,7 @@ impl Command for PutCompound {
             None => make(c, agent, name, now).await?,
         };
         if leads_back(&all, module, elements.iter().map(|(_, module)| *module).collect()) {
-            return Err(invalid(format!("compound alert {name} would look at itself")));
+            return Err(invalid(format!("compound alert {name} would depend on itself")));
         }
         let id: u32 = sqlx::query_scalar(COMPOUND_ID).bind(module.0).fetch_one(&mut *c).await?;
         sqlx::query(DROP_ELEMENTS).bind(id).execute(&mut *c).await?;
@@ -138,7 +142,7 @@ async fn make(c: &mut MySqlConnection, agent: AgentId, name: &str, now: i64) -> 
             Ok(module.id)
         }
         _ => Err(StoreError::Taken(format!(
-            "the agent has a module {name:?} already; give the alert another name"
+            "the agent already has a module {name:?}; choose another name for the alert"
         ))
         .into()),
     }
@@ -149,13 +153,13 @@ async fn module_named(c: &mut MySqlConnection, own: AgentId, named: &Named) -> R
     let modules = names::modules(c, agent).await?;
     let found = modules.iter().find(|(_, name)| plain_name(name) == plain_name(&named.module));
     found.map(|(id, _)| ModuleId(*id)).ok_or_else(|| {
-        let of = if named.agent.is_empty() { "its agent" } else { &named.agent };
-        StoreError::NotFound(format!("module {:?} of {of}; `elpis module list` shows all", named.module))
+        let of = if named.agent.is_empty() { "the alert's agent" } else { &named.agent };
+        StoreError::NotFound(format!("module {:?} on {of}; `elpis module list` lists all modules", named.module))
             .into()
     })
 }
 
-/// Whether a compound alert is among what it looks at, or what that looks at.
+/// Returns whether `module` is among the elements in `queue`, directly or through other compound alerts.
 fn leads_back(all: &[Compound], module: ModuleId, mut next: Vec<ModuleId>) -> bool {
     let mut at = 0;
     while let Some(one) = next.get(at).copied() {
@@ -183,7 +187,7 @@ impl Command for DeleteCompound {
         let all = compounds(c).await?;
         let found = all.iter().find(|one| plain_name(&one.name) == plain_name(&self.0));
         let found = found.ok_or_else(|| {
-            StoreError::NotFound(format!("compound alert {:?}; `elpis alert compounds` lists them", self.0))
+            StoreError::NotFound(format!("compound alert {:?}; `elpis alert compound list` lists them", self.0))
         })?;
         DeleteModule(found.module).apply(c, now).await?;
         sqlx::query(DROP_COMPOUNDS).execute(&mut *c).await?;

@@ -1,4 +1,5 @@
-//! A whole set-up at once: groups, agents, checks and limits as a file describes them. What the file does not name stays.
+//! Applies a whole configuration file at once: groups, agents, checks and thresholds. Objects that the file
+//! does not mention are left unchanged.
 
 mod batches;
 
@@ -19,50 +20,51 @@ statements! {
         ON m.id_agent=v.id WHERE m.delete_pending=0";
 }
 
-/// Modules that one transaction may describe; [`Config::batches`] splits a larger file.
+/// Maximum number of modules in one transaction. [`Config::batches`] splits a larger file.
 const MOST: usize = 5_000;
 
-/// What is to stand.
+/// The desired configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Config {
     /// Groups, with their settings.
     pub groups: Vec<ConfigGroup>,
-    /// Agents, with theirs.
+    /// Agents, with their settings and modules.
     pub agents: Vec<ConfigAgent>,
 }
 
-/// A group as a file describes it.
+/// A group in a configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigGroup {
-    /// Its name.
+    /// Group name.
     pub name: String,
-    /// Its other settings.
+    /// The group's other settings.
     pub wanted: Wanted,
 }
 
-/// An agent as a file describes it.
+/// An agent in a configuration file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigAgent {
-    /// Its name.
+    /// Agent name.
     pub name: String,
-    /// Its settings.
+    /// The agent's settings.
     pub wanted: Wanted,
-    /// Its modules and checks.
+    /// The agent's modules and checks.
     pub modules: Vec<ConfigModule>,
 }
 
-/// A module as a file describes it.
+/// A module in a configuration file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigModule {
-    /// Name and type; made from this where it is missing.
+    /// The module's name and type. A missing module is created from this.
     pub base: Module,
-    /// The type was named: one that stands has to have it.
+    /// Whether the file specifies the type. If so, an existing module must have that type.
     pub is_typed: bool,
-    /// Its settings.
+    /// The module's settings.
     pub wanted: Wanted,
 }
 
-/// Makes what is missing and changes what differs: all of it or nothing. A second time it changes nothing.
+/// Creates missing objects and updates those that differ, atomically. Applying the same configuration again
+/// changes nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct ApplyConfig<'a>(pub &'a Config);
 
@@ -77,10 +79,10 @@ impl Command for ApplyConfig<'_> {
             let twice = agent.modules.iter().find(|module| !names.insert(plain_name(&module.base.name)));
             let text = match twice {
                 _ if !seen.insert(agent.name.as_str()) => {
-                    format!("agent {} stands twice in the file", agent.name)
+                    format!("agent {} appears twice in the file", agent.name)
                 }
                 Some(module) => {
-                    format!("agent {}: module {} stands twice in the file", agent.name, module.base.name)
+                    format!("agent {}: module {} appears twice in the file", agent.name, module.base.name)
                 }
                 None => continue,
             };
@@ -91,7 +93,7 @@ impl Command for ApplyConfig<'_> {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
         let mut touched = Vec::new();
-        // All names first: one may stand within another that the file names later.
+        // Create all groups first, because a group's parent may appear later in the file.
         let mut ids = Vec::new();
         for group in &self.0.groups {
             match names::group(c, &group.name).await {
@@ -109,7 +111,8 @@ impl Command for ApplyConfig<'_> {
         for (id, wanted) in ids {
             touched.extend(groups::set(c, id, wanted).await?);
         }
-        // New agents first: nobody else waits for their rows. Settings last: they may name any agent or module of the file.
+        // Handle new agents first, because no other writer waits for their rows. Apply settings last, because
+        // they may refer to any agent or module in the file.
         let (mut new, mut standing) = (Vec::new(), Vec::new());
         for agent in &self.0.agents {
             if let Some(id) = names::exact_agent(c, &agent.name).await? {
@@ -131,7 +134,7 @@ impl Command for ApplyConfig<'_> {
         }
         standing.sort_by_key(|(id, _)| *id);
         let stand = Standing::read(c, &standing).await?;
-        // All counters before the first agent's row, as a batch takes them.
+        // Lock all counters before the first agent's row, in the same order as a batch.
         let ids: Vec<u32> = standing.iter().map(|(id, _)| id.0).collect();
         COUNT_ROWS.run(c, &ids, |_| 8, |q, agent| q.add(*agent)).await?;
         for (id, agent) in &standing {
@@ -149,7 +152,8 @@ impl Command for ApplyConfig<'_> {
                 if module.is_typed && (kind != module.base.module_type || is_check != module.base.is_check())
                 {
                     return Err(StoreError::Taken(format!(
-                        "agent {} has a module {:?} of the type {}; the file wants {}. Delete it first, or name another one",
+                        "agent {} has a module {:?} of type {}, but the file specifies {}; delete the \
+                         module first, or use another name",
                         agent.name,
                         module.base.name,
                         kind.name(),
@@ -167,7 +171,7 @@ impl Command for ApplyConfig<'_> {
     }
 }
 
-/// Makes the modules that the agent does not have.
+/// Creates the modules that the agent does not have yet.
 async fn add_missing(
     c: &mut MySqlConnection,
     id: AgentId,
@@ -186,7 +190,7 @@ async fn add_missing(
     Ok(())
 }
 
-/// Modules that stand, by agent and name: read at once, and without a lock.
+/// Existing modules by agent and name, read in one query without locks.
 struct Standing(HashMap<(AgentId, String), (ModuleId, ModuleType, bool)>);
 
 impl Standing {
@@ -207,7 +211,7 @@ impl Standing {
     }
 }
 
-/// The module as a new one would be.
+/// Builds a new module from its description in the file.
 fn described(agent: &str, module: &ConfigModule) -> Result<Module, StoreError> {
     let mut new = module.base.clone();
     change(MODULE, &mut new, &module.wanted)

@@ -24,7 +24,7 @@ statements! {
 /// The delivery settings. An empty field is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delivery {
-    /// SMTP servers, as [`Relay::list`] reads them.
+    /// Comma-separated URLs of SMTP servers.
     pub relays: String,
     /// The SMTP user name.
     pub user: String,
@@ -46,7 +46,7 @@ pub struct Delivery {
     pub oauth_scope: String,
     /// The console's URL, for links.
     pub console: String,
-    /// The URL that is requested every minute while the cluster works.
+    /// The URL that is requested every minute while the cluster is working.
     pub heartbeat: String,
     /// PEM certificates that outgoing connections trust in addition to the system's.
     pub ca_certificates: String,
@@ -69,8 +69,8 @@ pub(super) fn web_address(typed: &str) -> Result<String, String> {
     Ok(url.trim_end_matches('/').to_owned())
 }
 
-/// The settings, named as in `tdelivery`. Stored values are read with the same parsers, so checks that an earlier
-/// release did not make belong in [`validate`].
+/// The delivery settings, named as in `tdelivery`. Stored values are read with the same parsers, so checks
+/// that an earlier release did not have belong in [`validate`].
 pub static DELIVERY: &[Setting<Delivery>] = &[
     setting!(
         "relay",
@@ -117,7 +117,8 @@ pub static DELIVERY: &[Setting<Delivery>] = &[
         "ehlo_name",
         "EHLO name",
         Typed::Text,
-        "Host name with which Elpis greets the SMTP server. Defaults to the node's host name, completed with the sender's domain",
+        "Host name that Elpis sends to the SMTP server in the EHLO command. Defaults to the node's \
+         host name, completed with the sender's domain",
         |d| d.ehlo_name.clone(),
         |d, typed| d.ehlo_name = match typed.trim() {
             "" => String::new(),
@@ -128,8 +129,9 @@ pub static DELIVERY: &[Setting<Delivery>] = &[
         "oauth_token_url",
         "OAuth token URL",
         Typed::Text,
-        "Turns on OAuth 2.0 for SMTP. Microsoft 365: https://login.microsoftonline.com/TENANT/oauth2/v2.0/token; \
-         Google: https://oauth2.googleapis.com/token",
+        "Enables OAuth 2.0 for SMTP. Microsoft 365: \
+         https://login.microsoftonline.com/TENANT/oauth2/v2.0/token; Google: \
+         https://oauth2.googleapis.com/token",
         |d| d.oauth_token_url.clone(),
         |d, typed| d.oauth_token_url = validate::token_url(typed)?
     ),
@@ -235,20 +237,20 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<Delivery, sqlx::Erro
 }
 
 impl Store {
-    /// How messages leave.
+    /// Returns the delivery settings.
     pub async fn delivery(&self) -> Result<Delivery, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading how messages leave", |c| Ok(read(c).await?))
+        run!(conn, "reading the delivery settings", |c| Ok(read(c).await?))
     }
 }
 
-/// Changes how messages leave.
+/// Changes the delivery settings.
 #[derive(Clone, Debug)]
 pub struct SetDelivery(pub Wanted);
 
 impl Command for SetDelivery {
     type Done = ();
-    const DOING: &'static str = "changing how messages leave";
+    const DOING: &'static str = "changing the delivery settings";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
         let touched = set(c, &self.0).await?;
@@ -276,5 +278,5 @@ pub(super) async fn set(c: &mut MySqlConnection, wanted: &Wanted) -> Result<Opti
     {
         (*before, *after) = (validate::describe_certificates(before), validate::describe_certificates(after));
     }
-    Ok(Some(Touched::new(Act::Changed, "settings", 0, "of messages").with(ways::public(changed))))
+    Ok(Some(Touched::new(Act::Changed, "settings", 0, "of notification delivery").with(ways::public(changed))))
 }

@@ -1,4 +1,4 @@
-//! Planned downtimes: made, and ended.
+//! Commands that schedule and end downtimes.
 
 use super::{Act, Applied, Command, Touched, names};
 use crate::StoreError;
@@ -11,11 +11,11 @@ use elpis_monitor::time::{Crontab, format_time_range};
 use elpis_monitor::{Agent, GroupId};
 use sqlx::mysql::MySqlConnection;
 
-/// Longest one.
+/// Maximum duration of a downtime, in seconds.
 const LONGEST_S: i64 = 366 * 86_400;
-/// How far ahead one can be scheduled.
+/// How far ahead a downtime can be scheduled, in seconds.
 const MAX_LEAD_S: i64 = 100 * LONGEST_S;
-/// Characters of the `cron` column.
+/// Size of the `cron` column, in characters.
 const MAX_PATTERN_LEN: usize = 100;
 
 statements! {
@@ -26,31 +26,32 @@ statements! {
     DOWNTIME_NAME = "SELECT name FROM tplanned_downtime WHERE id=?";
 }
 
-/// Plans a downtime. In names `*` stands for anything; empty = all, but not all three.
+/// Schedules a downtime. In names, `*` is a wildcard. An empty `modules`, `agents` or `group` matches
+/// everything, but at least one of them must be set.
 #[derive(Clone, Debug, Default)]
 pub struct AddDowntime {
-    /// Why.
+    /// The reason for the downtime.
     pub reason: String,
-    /// Who plans it.
+    /// The user who schedules the downtime.
     pub user: String,
-    /// Names of modules.
+    /// Module name patterns.
     pub modules: String,
-    /// Names of agents.
+    /// Agent name patterns.
     pub agents: String,
-    /// Name of a group.
+    /// Group name.
     pub group: String,
-    /// Begin, Unix seconds; 0 = now.
+    /// Start time in Unix seconds; 0 = now.
     pub from: i64,
-    /// How long it lasts, each time.
+    /// Duration of each occurrence, in seconds.
     pub length_s: i64,
-    /// When it begins again and again; empty = once.
+    /// Cron pattern for the starts of a recurring downtime; empty = it occurs once.
     pub cron: String,
 }
 
 impl Command for AddDowntime {
-    /// Its number.
+    /// The downtime's ID.
     type Done = u32;
-    const DOING: &'static str = "planning a downtime";
+    const DOING: &'static str = "scheduling a downtime";
 
     fn check(&self) -> Result<(), StoreError> {
         let no = |text: String| Err(StoreError::Invalid(text));
@@ -62,13 +63,13 @@ impl Command for AddDowntime {
             }
         }
         if [&self.modules, &self.agents, &self.group].iter().all(|text| text.trim().is_empty()) {
-            return no("what is down? Name an agent, a module or a group; * stands for all agents".to_owned());
+            return no("specify the agent, module or group that the downtime applies to; * matches all agents".to_owned());
         }
         if !(60..=LONGEST_S).contains(&self.length_s) {
-            return no("a downtime lasts for a minute at least, and for a year at most".to_owned());
+            return no("a downtime must last at least a minute and at most a year".to_owned());
         }
         if !self.cron.is_empty() && Crontab::from_stored(&self.cron).is_none() {
-            return no(format!("{:?} is no cron pattern such as \"0 2 * * 6\" (Saturdays at 2)", self.cron));
+            return no(format!("{:?} is not a valid cron pattern; for example, \"0 2 * * 6\" means Saturdays at 02:00", self.cron));
         }
         if self.cron.len() > MAX_PATTERN_LEN {
             return no(format!(
@@ -94,7 +95,7 @@ impl Command for AddDowntime {
         let to = if self.cron.is_empty() { from + self.length_s } else { 0 };
         if to != 0 && to <= now {
             let range = format_time_range(from, to, now, &zone);
-            return Err(StoreError::Invalid(format!("that time is over already: {range}")).into());
+            return Err(StoreError::Invalid(format!("that time is in the past: {range}")).into());
         }
         let query =
             sqlx::query(ADD_DOWNTIME).bind(self.reason.trim()).bind(&self.user).bind(self.modules.trim());
@@ -118,7 +119,7 @@ impl Command for AddDowntime {
     }
 }
 
-/// How many agents a scope matches now, in words. Zero usually means a misspelt name.
+/// Describes how many agents a scope currently matches. Zero usually means a misspelt name.
 async fn coverage(c: &mut MySqlConnection, scope: &Scope) -> Result<String, sqlx::Error> {
     let rows: Vec<(String, String, u32)> = sqlx::query_as(AGENTS_TO_COUNT).fetch_all(&mut *c).await?;
     let any_module = Scope { modules: String::new(), ..scope.clone() };
@@ -137,7 +138,7 @@ async fn coverage(c: &mut MySqlConnection, scope: &Scope) -> Result<String, sqlx
     })
 }
 
-/// Ends a downtime, or takes a planned one back.
+/// Ends an active downtime, or cancels a scheduled one.
 #[derive(Clone, Copy, Debug)]
 pub struct EndDowntime(pub u32);
 

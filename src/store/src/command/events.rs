@@ -1,4 +1,4 @@
-//! What people make of events: they are looked after, or done with, and have notes.
+//! The command that sets the status of events and adds notes to them.
 
 use super::{Act, Applied, Command, Touched};
 use crate::StoreError;
@@ -7,7 +7,7 @@ use crate::statements::statements;
 use elpis_monitor::setting::long;
 use sqlx::mysql::MySqlConnection;
 
-/// Events of one order.
+/// Maximum number of events in one command.
 const MOST: usize = 10_000;
 
 statements! {
@@ -19,61 +19,61 @@ statements! {
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v";
 }
 
-/// How far people are with an event; numbers as stored.
+/// The workflow status of an event. The discriminants are the stored values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EventState {
-    /// Nobody has looked at it.
+    /// Not reviewed yet.
     New = 0,
-    /// Nothing is left to do.
+    /// No further action is needed.
     #[default]
     Validated = 1,
-    /// Somebody looks after it.
+    /// An operator is working on the event.
     InProcess = 2,
 }
 
 impl EventState {
-    /// All, with the words that people use.
+    /// All statuses, with the names that users enter.
     pub const WORDS: [(&str, EventState); 3] = [
         ("validated", EventState::Validated),
         ("in_process", EventState::InProcess),
         ("new", EventState::New),
     ];
 
-    /// One of [`EventState::WORDS`].
+    /// Parses a status name.
     ///
     /// # Errors
-    /// In words.
+    /// If the name is not in [`EventStatus::NAMES`].
     pub fn typed(word: &str) -> Result<EventState, String> {
         let known = EventState::WORDS.iter().find(|(known, _)| *known == word);
-        let odd = || format!("{word:?} is no state of an event; there are validated, in_process and new");
+        let odd = || format!("{word:?} is not a valid event status; use validated, in_process or new");
         known.map(|(_, state)| *state).ok_or_else(odd)
     }
 }
 
-/// Says how far people are with these events.
+/// Sets the status of events, adds a note to them, or both.
 #[derive(Clone, Debug, Default)]
 pub struct MarkEvents {
-    /// Their numbers.
+    /// Event IDs.
     pub ids: Vec<u64>,
-    /// How far; `None` = only a note is added.
+    /// The new status; `None` = only add a note.
     pub state: Option<EventState>,
-    /// Who says it.
+    /// The user who makes the change.
     pub user: String,
-    /// What is to be known of them; empty = nothing.
+    /// The note to add; empty = none.
     pub note: String,
 }
 
 impl Command for MarkEvents {
     type Done = ();
-    const DOING: &'static str = "marking events";
+    const DOING: &'static str = "updating events";
 
     fn check(&self) -> Result<(), StoreError> {
         if self.ids.is_empty() || self.ids.len() > MOST {
-            return Err(StoreError::Invalid(format!("which events? Name 1 to {MOST}")));
+            return Err(StoreError::Invalid(format!("specify 1 to {MOST} events")));
         }
         if self.state.is_none() && self.note.trim().is_empty() {
-            return Err(StoreError::Invalid("what is to be said of them? Name a state or a note".to_owned()));
+            return Err(StoreError::Invalid("specify a status or a note for the events".to_owned()));
         }
         long(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::Invalid(format!("note: {why}")))
     }
@@ -85,8 +85,8 @@ impl Command for MarkEvents {
         let list = serde_json::Value::from(ids.clone()).to_string();
         let there: i64 = sqlx::query_scalar(EVENTS_THERE).bind(&list).fetch_one(&mut *c).await?;
         if usize::try_from(there) != Ok(ids.len()) {
-            let text = "event with one of these numbers that can still be marked; old ones are deleted, or have moved to the history \
-                 database";
+            let text = "event with one of these IDs that can still be updated; old events are deleted or archived \
+             to the history database";
             return Err(StoreError::NotFound(text.to_owned()).into());
         }
         if let Some(state) = self.state {

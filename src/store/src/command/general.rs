@@ -1,4 +1,4 @@
-//! Settings that hold for all agents, on every node: rows of `tconfig`.
+//! General settings, which apply to all agents on every node. They are rows of `tconfig`.
 
 use super::delivery::web_address;
 use super::{Act, Applied, Change, Command, Touched};
@@ -29,47 +29,50 @@ statements! {
         (token VARCHAR(100) PATH '$.t', value TEXT PATH '$.v')) v ON DUPLICATE KEY UPDATE value=v.value";
 }
 
-/// What holds for all agents.
+/// The general settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct General {
-    /// For the rules of monitoring.
+    /// Settings for evaluating samples.
     pub rules: Settings,
-    /// What agents have to send to the Tentacle servers; empty = nothing.
+    /// The password that agents must send to the Tentacle servers; empty = none.
     pub agents_password: Secret,
-    /// For the job that makes backups.
+    /// Settings for the backup job.
     pub backups: Backups,
-    /// The key of the S3-compatible store. Both lie where fewer accounts may read.
+    /// The secret key for S3-compatible storage. Like `sftp_key`, it is stored in a table that fewer database
+    /// accounts may read.
     pub s3_secret_key: Secret,
     /// Private key for an SFTP server.
     pub sftp_key: Secret,
-    /// Graphs have 50 times as many points.
+    /// Graph resolution. A graph has 50 points for each unit.
     pub graph_resolution: u32,
 }
 
 const GRAPH_RESOLUTION: u32 = 3;
 const POINTS: u32 = 50;
 
-/// Where backups go, and how often one is made.
+/// The backup destination and interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backups {
-    /// Folder on the node that makes them, `s3://BUCKET/FOLDER` or `sftp://USER@HOST/FOLDER`; empty = none are made.
+    /// A directory on the node that creates the backups, `s3://BUCKET/FOLDER` or `sftp://USER@HOST/FOLDER`;
+    /// empty = no scheduled backups.
     pub folder: String,
-    /// Hours from one to the next.
+    /// Interval between backups, in hours.
     pub hours: u32,
-    /// Public half of the operator's key.
+    /// The operator's public key for encrypting backups.
     pub key: String,
-    /// Web address of the S3-compatible store; empty = Amazon's of the region.
+    /// URL of the S3-compatible storage; empty = Amazon S3 in the configured region.
     pub s3_endpoint: String,
-    /// Its region; empty = `us-east-1`.
+    /// S3 region; empty = `us-east-1`.
     pub s3_region: String,
-    /// Name of the key there.
+    /// S3 access key ID.
     pub s3_access_key: String,
-    /// By which an SFTP server is known.
+    /// The SFTP server's public host key.
     pub sftp_host_key: String,
 }
 
 impl Backups {
-    /// Seconds after which the last one is too old: a backup takes its time, and may fail once.
+    /// Returns the age in seconds at which the latest backup is overdue. It allows for a backup's duration
+    /// and for one failure.
     pub fn late_after_s(&self) -> i64 {
         let every_s = i64::from(self.hours) * 3600;
         every_s + every_s / 4 + 3600
@@ -90,14 +93,14 @@ impl Default for Backups {
     }
 }
 
-/// A text of events by the setting's name.
+/// Defines the setting for an event text template.
 macro_rules! text {
     ($name:literal, $label:literal, $field:ident) => {
         setting!(
             $name,
             $label,
             Typed::Text,
-            "_module_ and _data_ stand for name and value; empty = the usual text",
+            "_module_ and _data_ are replaced by the module's name and value; empty = the default text",
             |g| g.rules.$field.clone(),
             |g, typed| {
                 g.rules.$field = match line(typed, 500)? {
@@ -115,55 +118,58 @@ macro_rules! yes_or_no {
     };
 }
 
-/// By the names that `tconfig` has.
+/// The general settings, named as in `tconfig`.
 pub static GENERAL: &[Setting<General>] = &[
     setting!(
         "timezone",
         "Time zone",
         ..=100,
-        "Applies to schedules and to times without a zone, in input and in reports, such as Europe/Berlin; empty = each node's own",
+        "Applies to schedules and to times without a zone, in input and in reports, such as \
+         Europe/Berlin; empty = each node's local time zone",
         |g| g.rules.timezone
     ),
     setting!(
         "special_days",
-        "Special days",
+        "Holidays",
         Typed::Text,
-        "Dates on which rules of alerts take another weekday: 12-25 sunday, 2027-05-17 sunday; without a year it is so each year",
+        "Dates that alert rules treat as another weekday, such as 12-25 sunday, 2027-05-17 sunday. A \
+         date without a year applies every year",
         |g| shown_calendar(&g.rules.calendar),
         |g, typed| g.rules.calendar = calendar(&line(typed, 5000)?)?
     ),
     setting!(
         PASSWORD,
-        "Password of agents",
+        "Agent password",
         Typed::Secret,
-        "What agents have to send (server_pwd) to each node that has no file of its own with another one; empty = nothing",
+        "Password that agents must send (server_pwd). A node that has its own password file uses that \
+         instead; empty = no password",
         |g| g.agents_password.expose().to_owned(),
         |g, typed| g.agents_password = Secret::new(line(typed, 200)?)
     ),
     setting!(
         "unknown_interval",
-        "Silence",
+        "No-data timeout",
         1..=100,
-        "Intervals without a value after which a module is unknown",
+        "Number of intervals without a value after which a module becomes unknown",
         |g| g.rules.unknown_interval
     ),
     yes_or_no!(
         "unknown_events",
-        "Events of silence",
+        "No-data events",
         unknown_events,
-        "Events when modules become unknown, and when they return"
+        "Create events when modules become unknown and when they report again"
     ),
     yes_or_no!(
         "async_recovery",
-        "Asynchronous modules recover",
+        "Recover asynchronous modules",
         async_recovery,
-        "Asynchronous modules return to normal when they are silent"
+        "Asynchronous modules return to normal when they stop reporting"
     ),
     yes_or_no!(
         "event_auto_validation",
-        "Events end by themselves",
+        "Validate events automatically",
         event_auto_validation,
-        "A change of state validates the module's earlier events"
+        "A status change validates the module's earlier events"
     ),
     setting!(
         "max_modules_per_agent",
@@ -181,10 +187,10 @@ pub static GENERAL: &[Setting<General>] = &[
     ),
     setting!(
         "backup_folder",
-        "Place for backups",
+        "Backup destination",
         Typed::Text,
-        "Absolute path at which each node reaches the same disk or network drive, s3://BUCKET/FOLDER, or sftp://USER@HOST/FOLDER; \
-         empty = no backups are made by themselves",
+        "An absolute path at which every node reaches the same disk or network share, \
+         s3://BUCKET/FOLDER, or sftp://USER@HOST/FOLDER; empty = no automatic backups",
         |g| g.backups.folder.clone(),
         |g, typed| {
             let folder = line(typed, 500)?;
@@ -194,7 +200,8 @@ pub static GENERAL: &[Setting<General>] = &[
                 _ if folder.is_empty() || folder.starts_with('/') => {}
                 _ => {
                     return Err(format!(
-                        "{typed:?} is no absolute path, which begins with /, no s3://BUCKET/FOLDER and no sftp://USER@HOST/FOLDER"
+                        "{typed:?} is not a valid backup destination; use an absolute path (starting \
+                         with /), s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER"
                     ));
                 }
             }
@@ -203,112 +210,117 @@ pub static GENERAL: &[Setting<General>] = &[
     ),
     setting!(
         "s3_endpoint",
-        "Store for backups",
+        "S3 endpoint",
         Typed::Text,
-        "Web address of an S3-compatible store such as https://s3.example.org; empty = Amazon's of the region",
+        "URL of the S3-compatible storage, such as https://s3.example.org; empty = Amazon S3 in the \
+         configured region",
         |g| g.backups.s3_endpoint.clone(),
         |g, typed| g.backups.s3_endpoint = web_address(typed)?
     ),
     setting!(
         "s3_region",
-        "Region of the store",
+        "S3 region",
         ..=100,
-        "Such as eu-central-1; empty = us-east-1, as most other stores want it",
+        "Region of the bucket, such as eu-central-1; empty = us-east-1, which most other S3-compatible \
+         services expect",
         |g| g.backups.s3_region
     ),
     setting!(
         "s3_access_key",
-        "Access key of the store",
+        "S3 access key",
         ..=200,
-        "Name of a key that may read, write and delete in the bucket",
+        "ID of an access key that may read, write and delete objects in the bucket",
         |g| g.backups.s3_access_key
     ),
     setting!(
         S3_SECRET_KEY,
-        "Secret key of the store",
+        "S3 secret key",
         Typed::Secret,
-        "What belongs to the access key",
+        "The secret that belongs to the S3 access key",
         |g| g.s3_secret_key.expose().to_owned(),
         |g, typed| g.s3_secret_key = Secret::new(line(typed, 500)?)
     ),
     setting!(
         SFTP_KEY,
-        "Key for the SFTP server",
+        "SFTP private key",
         Typed::Secret,
-        "Private key without a passphrase, as ssh-keygen writes it",
+        "Private key without a passphrase, as generated by ssh-keygen",
         |g| g.sftp_key.expose().to_owned(),
         |g, typed| g.sftp_key = Secret::new(private_key(typed)?)
     ),
     setting!(
         "sftp_host_key",
-        "The SFTP server's own key",
+        "SFTP host key",
         Typed::Text,
-        "By which it is known: a line of `ssh-keyscan HOST`, such as ssh-ed25519 AAAA…",
+        "Public key that identifies the SFTP server: a line of `ssh-keyscan HOST`, such as ssh-ed25519 \
+         AAAA…",
         |g| g.backups.sftp_host_key.clone(),
         |g, typed| {
             let key = line(typed, 2000)?;
             if !key.is_empty() && !key.split_whitespace().any(|word| word.starts_with("AAAA")) {
-                return Err(format!("{typed:?} is no public key of a server; `ssh-keyscan HOST` shows it"));
+                return Err(format!("{typed:?} is not a valid host key; `ssh-keyscan HOST` prints the server's keys"));
             }
             g.backups.sftp_host_key = key;
         }
     ),
     setting!(
         "backup_hours",
-        "Hours between backups",
+        "Backup interval",
         Hours 1..=168,
-        "From one backup to the next, 1 to 168",
+        "Hours between backups, 1 to 168",
         |g| g.backups.hours
     ),
     setting!(
         "backup_key",
-        "Key for backups",
+        "Backup encryption key",
         Typed::Text,
-        "Public key (age1...) of the key that opens backups when the cluster is lost; `elpis backup key` makes both",
+        "Public key (age1...) whose private key decrypts backups if the cluster is lost; `elpis backup \
+         key` generates the pair",
         |g| g.backups.key.clone(),
         |g, typed| {
             let key = line(typed, 100)?;
             if !key.is_empty() && !key.starts_with("age1") {
-                return Err(format!("{typed:?} is no public key; it begins with age1"));
+                return Err(format!("{typed:?} is not a valid public key; it must begin with age1"));
             }
             g.backups.key = key;
         }
     ),
     setting!(
         "graph_precision",
-        "Decimals",
+        "Decimal places",
         Typed::Number,
-        "Decimals of values in events",
+        "Number of decimal places for values in events",
         |g| g.rules.graph_precision.to_string(),
         |g, typed| g.rules.graph_precision = whole(typed, 0, 5)? as usize
     ),
     setting!(
         "graph_res",
-        "Resolution of graphs",
+        "Graph resolution",
         1..=20,
-        "Graphs have 50 times as many points, 1 to 20",
+        "From 1 to 20; a graph has 50 times this many points",
         |g| g.graph_resolution
     ),
-    text!("text_going_up_critical", "Text: critical", text_critical),
-    text!("text_going_up_warning", "Text: up to warning", text_up_warning),
-    text!("text_going_down_warning", "Text: down to warning", text_down_warning),
-    text!("text_going_down_normal", "Text: normal", text_normal),
-    text!("text_going_unknown", "Text: unknown", text_unknown),
+    text!("text_going_up_critical", "Event text: critical", text_critical),
+    text!("text_going_up_warning", "Event text: up to warning", text_up_warning),
+    text!("text_going_down_warning", "Event text: down to warning", text_down_warning),
+    text!("text_going_down_normal", "Event text: normal", text_normal),
+    text!("text_going_unknown", "Event text: unknown", text_unknown),
     yes_or_no!(
         "dataserver_lifo",
-        "Newest file first",
+        "Newest report first",
         lifo,
-        "A value that is not newer than the last one is only stored"
+        "A value that is not newer than the previous one is stored but not evaluated"
     ),
 ];
 
-/// `BUCKET/FOLDER`, as stores name buckets.
+/// Validates `BUCKET/FOLDER` against the S3 naming rules.
 fn is_bucket(text: &str) -> Result<(), String> {
     let (bucket, folder) = text.split_once('/').unwrap_or((text, ""));
     let named = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
     if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(named) {
         return Err(format!(
-            "{bucket:?} is no name of a bucket: 3 to 63 small letters, digits, dots and hyphens"
+            "{bucket:?} is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and \
+             hyphens"
         ));
     }
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
@@ -317,12 +329,13 @@ fn is_bucket(text: &str) -> Result<(), String> {
         "" => Ok(()),
         folder if folder.split('/').all(is_folder) => Ok(()),
         folder => {
-            Err(format!("{folder:?} is no folder of a bucket: letters, digits and -_. with single slashes"))
+            Err(format!("{folder:?} is not a valid folder in a bucket: use letters, digits and -_. separated by \
+             single slashes"))
         }
     }
 }
 
-/// `USER@HOST:PORT/FOLDER`.
+/// Validates `USER@HOST:PORT/FOLDER`.
 fn is_server(text: &str) -> Result<(), String> {
     let parts = text.split_once('/').and_then(|(server, folder)| Some((server.split_once('@')?, folder)));
     let plain = |text: &str, more: &str| {
@@ -333,12 +346,13 @@ fn is_server(text: &str) -> Result<(), String> {
     match parts {
         Some(((user, host), _)) if plain(user, "-_.") && plain(host, "-.:[]") => Ok(()),
         _ => Err(format!(
-            "\"sftp://{text}\" is no address such as sftp://USER@HOST/FOLDER; a password has no place in it"
+            "\"sftp://{text}\" is not a valid SFTP URL; use sftp://USER@HOST/FOLDER, without a password"
         )),
     }
 }
 
-/// A field of one line loses the ends of lines, without which it is no key.
+/// Parses a private key. Restores the line breaks that a single-line input field removes, because the key is
+/// invalid without them.
 fn private_key(typed: &str) -> Result<String, String> {
     let text = typed.trim();
     let parts: Vec<&str> = text.split("-----").collect();
@@ -352,7 +366,7 @@ fn private_key(typed: &str) -> Result<String, String> {
             Ok(format!("-----{begin}-----\n{}\n-----{end}-----\n", lines.join("\n")))
         }
         _ => {
-            Err("that is no private key: it begins with -----BEGIN and ends with PRIVATE KEY-----".to_owned())
+            Err("this is not a private key: it must begin with -----BEGIN and end with PRIVATE KEY-----".to_owned())
         }
     }
 }
@@ -361,7 +375,7 @@ async fn read(c: &mut MySqlConnection) -> Result<General, sqlx::Error> {
     let rules = settings(sqlx::query_as(SETTINGS).fetch_all(&mut *c).await?);
     let password: Option<String> = sqlx::query_scalar(AGENTS_PASSWORD).fetch_optional(&mut *c).await?;
     let secrets: Vec<(String, String)> = match sqlx::query_as(BACKUP_SECRETS).fetch_all(&mut *c).await {
-        // While a cluster is updated, the table may not be there yet.
+        // During a rolling update, the table may not exist yet.
         Err(error) if is_older(&error) => Vec::new(),
         secrets => secrets?,
     };
@@ -402,26 +416,26 @@ async fn backups(c: &mut MySqlConnection) -> Result<Backups, sqlx::Error> {
 }
 
 impl Store {
-    /// What holds for all agents.
+    /// Returns the general settings.
     pub async fn general(&self) -> Result<General, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading general settings", |c| Ok(read(c).await?))
     }
 
-    /// Points of a graph for which nobody asks for another number.
+    /// Returns the default number of points in a graph.
     pub async fn graph_points(&self) -> Result<u32, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading the resolution of graphs", |c| Ok(POINTS * graph_resolution(c).await?))
+        run!(conn, "reading the graph resolution", |c| Ok(POINTS * graph_resolution(c).await?))
     }
 
-    /// Where backups go, and how often one is made.
+    /// Returns the backup settings.
     pub async fn backups(&self) -> Result<Backups, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading how backups are made", |c| Ok(backups(c).await?))
+        run!(conn, "reading the backup settings", |c| Ok(backups(c).await?))
     }
 }
 
-/// Changes what holds for all agents.
+/// Changes the general settings.
 #[derive(Clone, Debug)]
 pub struct SetGeneral(pub Change<()>);
 
@@ -432,7 +446,7 @@ impl Command for SetGeneral {
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
         let before = read(c).await?;
         let value = |name: &str| GENERAL.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
-        self.0.still_stands("what holds for all agents", value)?;
+        self.0.still_stands("the general settings", value)?;
         let mut after = before.clone();
         let changed = change(GENERAL, &mut after, &self.0.wanted).map_err(StoreError::Invalid)?;
         if changed.is_empty() {

@@ -1,4 +1,4 @@
-//! Groups of agents: made, renamed, nested, deleted when they are empty.
+//! Commands that create, rename, nest and delete agent groups. Only empty groups can be deleted.
 
 use super::names::{self, no_loop};
 use super::{Act, Applied, Command, Touched};
@@ -12,7 +12,7 @@ use elpis_monitor::setting::{Setting, Typed, change, line};
 use elpis_monitor::{GroupId, Wanted};
 use sqlx::mysql::MySqlConnection;
 
-/// Agents whose file names no group belong here; it always stands.
+/// The default group, for agents whose reports name no group. It always exists.
 const UNKNOWN: GroupId = GroupId(10);
 
 statements! {
@@ -26,14 +26,14 @@ statements! {
     DROP_GROUP = "DELETE FROM tgroup WHERE id_group=?";
 }
 
-/// A group as a person sets it up: its parent by name.
+/// A group's editable settings, with its parent referenced by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// Its row.
+    /// The stored group.
     pub group: Group,
-    /// Name of the group that it stands in; empty = none.
+    /// Name of the parent group; empty = none.
     pub parent: String,
-    /// Free text.
+    /// Free-text description.
     pub description: String,
 }
 
@@ -42,12 +42,12 @@ pub static GROUP: &[Setting<GroupSettings>] = &[
     Setting {
         name: "name",
         label: "Name",
-        help: "Its name, as agents' files give it",
+        help: "The group's name, as agents specify it in their reports",
         typed: Typed::Text,
         has: |_| true,
         get: |g| g.group.name.clone(),
         set: |g, typed| match line(typed, 100)? {
-            name if name.is_empty() => Err("a group needs a name".to_owned()),
+            name if name.is_empty() => Err("the group name must not be empty".to_owned()),
             name => {
                 g.group.name = name;
                 Ok(())
@@ -56,8 +56,8 @@ pub static GROUP: &[Setting<GroupSettings>] = &[
     },
     Setting {
         name: "parent",
-        label: "Within",
-        help: "Group that it stands in; empty = none",
+        label: "Parent group",
+        help: "The group that contains this one; empty = none",
         typed: Typed::Text,
         has: |_| true,
         get: |g| g.parent.clone(),
@@ -69,7 +69,7 @@ pub static GROUP: &[Setting<GroupSettings>] = &[
     Setting {
         name: "description",
         label: "Description",
-        help: "Free text",
+        help: "Free-text description of the group",
         typed: Typed::Text,
         has: |_| true,
         get: |g| g.description.clone(),
@@ -81,7 +81,7 @@ pub static GROUP: &[Setting<GroupSettings>] = &[
     Setting {
         name: "group_password",
         label: "Password for new agents",
-        help: "What the file of a new agent has to give as group_password to get into this group; empty = nothing",
+        help: "Password that a new agent must send as group_password to join this group; empty = no password",
         typed: Typed::Secret,
         has: |_| true,
         get: |g| g.group.password.expose().to_owned(),
@@ -112,16 +112,17 @@ async fn locked(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSettings, S
 fn taken(name: &str) -> impl Fn(sqlx::Error) -> Stop {
     let name = name.to_owned();
     move |error| match number(&error) {
-        Some(DUPLICATE) => StoreError::Taken(format!("there is a group {name:?} already")).into(),
+        Some(DUPLICATE) => StoreError::Taken(format!("a group {name:?} already exists")).into(),
         _ => error.into(),
     }
 }
 
-/// Refuses a name that another group has, letter case aside: agents' files could not tell them apart.
+/// Fails if another group has this name, ignoring case, because agents' reports could not distinguish the
+/// two.
 async fn is_free(c: &mut MySqlConnection, name: &str, own: Option<GroupId>) -> Result<(), Stop> {
     match names::group(c, name).await {
         Ok(id) if Some(id) != own => {
-            Err(StoreError::Taken(format!("there is a group {name:?} already")).into())
+            Err(StoreError::Taken(format!("a group {name:?} already exists")).into())
         }
         Err(Stop::Error(StoreError::NotFound(_))) | Ok(_) => Ok(()),
         Err(other) => Err(other),
@@ -131,9 +132,9 @@ async fn is_free(c: &mut MySqlConnection, name: &str, own: Option<GroupId>) -> R
 /// Adds a group with these settings.
 #[derive(Clone, Debug)]
 pub struct AddGroup {
-    /// Its name.
+    /// Group name.
     pub name: String,
-    /// Its other settings.
+    /// The group's other settings.
     pub wanted: Wanted,
 }
 
@@ -144,7 +145,7 @@ impl Command for AddGroup {
     fn check(&self) -> Result<(), StoreError> {
         let name = line(&self.name, 100).ok().filter(|name| !name.is_empty());
         name.map(|_| ()).ok_or_else(|| {
-            StoreError::Invalid(format!("{:?} is no name of a group: it has 1 to 100 characters", self.name))
+            StoreError::Invalid(format!("{:?} is not a valid group name: use 1 to 100 characters", self.name))
         })
     }
 
@@ -161,12 +162,12 @@ impl Command for AddGroup {
     }
 }
 
-/// Changes settings of a group.
+/// Changes a group's settings.
 #[derive(Clone, Debug)]
 pub struct SetGroup {
     /// Name of the group.
     pub group: String,
-    /// What is to become of it.
+    /// The settings to apply.
     pub wanted: Wanted,
 }
 
@@ -208,13 +209,13 @@ pub(super) async fn set(
     let query = query.bind(after.group.password.expose()).bind(&after.description).bind(id.0);
     query.execute(&mut *c).await.map_err(taken(&after.group.name))?;
     if after.parent != before.parent {
-        // Rules and downtimes hold what stands in a group.
+        // Rules and downtimes for a group also apply to its subgroups.
         renewed(c).await?;
     }
     Ok(Some(Touched::new(Act::Changed, "group", id.0, &before.group.name).with(changed)))
 }
 
-/// Deletes a group that nothing belongs to.
+/// Deletes a group that is empty and not in use.
 #[derive(Clone, Debug)]
 pub struct DeleteGroup(pub String);
 
@@ -227,13 +228,13 @@ impl Command for DeleteGroup {
         let no =
             |why: String| Stop::from(StoreError::Taken(format!("group {} was not deleted: {why}", self.0)));
         if id == UNKNOWN {
-            return Err(no("agents whose file names no group belong there".to_owned()));
+            return Err(no("it is the default group for agents whose reports name no group".to_owned()));
         }
         locked(c, id).await?;
         let (agents, groups): (i64, i64) =
             sqlx::query_as(IN_USE).bind(id.0).bind(id.0).fetch_one(&mut *c).await?;
         if agents + groups > 0 {
-            return Err(no(format!("it has {agents} agents and {groups} groups; move them first")));
+            return Err(no(format!("it contains {agents} agents and {groups} groups; move them first")));
         }
         let watched = sqlx::query_scalar(WATCHED).bind(id.0).bind(id.0).bind(now).fetch_all(&mut *c).await;
         let watched: Vec<String> = match watched {
@@ -241,7 +242,7 @@ impl Command for DeleteGroup {
             watched => watched?,
         };
         if !watched.is_empty() {
-            return Err(no(format!("it is named by {}", watched.join(", "))));
+            return Err(no(format!("it is used by {}", watched.join(", "))));
         }
         sqlx::query(DROP_GROUP).bind(id.0).execute(&mut *c).await?;
         Ok(Applied::one((), Touched::new(Act::Deleted, "group", id.0, &self.0)))

@@ -1,5 +1,6 @@
-//! Where old samples go: the history database as an operator names it. Rows of `tconfig`, and its password in `tdelivery`,
-//! which fewer accounts may read.
+//! Settings of the history database, to which old samples and events are archived. They are rows of
+//! `tconfig`, except for the password, which is in `tdelivery` because fewer database accounts may read that
+//! table.
 
 mod address;
 mod hold;
@@ -23,42 +24,43 @@ statements! {
     HISTORY_PASSWORD = "SELECT value FROM tdelivery WHERE token='history_db_pass'";
 }
 
-/// The history database, and what moves there.
+/// The history database's connection and archiving settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
-    /// Old samples are moved.
+    /// Whether old samples are archived.
     pub enabled: bool,
-    /// Its server; empty = none was named.
+    /// Host name; empty = no history database is configured.
     pub host: String,
-    /// And port.
+    /// TCP port.
     pub port: u16,
-    /// Name of the database there.
+    /// Database name.
     pub name: String,
-    /// Account.
+    /// User name.
     pub user: String,
-    /// And its password.
+    /// The user's password.
     pub password: Secret,
-    /// How to connect, as in the address: `ssl-mode=disabled`.
+    /// Connection options in URL query syntax, such as `ssl-mode=disabled`.
     pub options: String,
-    /// Days after which samples move.
+    /// Age in days at which numeric samples are archived.
     pub days: u32,
-    /// Days after which texts move; 0 = they do not.
+    /// Age in days at which text samples are archived; 0 = never.
     pub text_days: u32,
-    /// Days after which events move; 0 = they do not.
+    /// Age in days at which events are archived; 0 = never.
     pub event_days: u32,
-    /// Rows of one block.
+    /// Number of rows in a batch.
     pub step: u32,
-    /// Seconds between two blocks.
+    /// Delay between batches, in seconds.
     pub delay_s: u32,
-    /// Hours that moved rows stay in the main database, too.
+    /// How long archived rows also remain in the main database, in hours.
     pub overlap_h: u32,
-    /// Which history database it is, as its own `tconfig` says.
+    /// ID of the history database, from its own `tconfig`.
     pub id: String,
-    /// The cluster that named it. A restored database has that of the cluster which was backed up.
+    /// The cluster that configured the history database. In a restored database, this is the cluster that was
+    /// backed up.
     pub cluster: String,
     /// Data that the main retention must not delete although it is not being archived.
     pub hold: RetentionHold,
-    /// Where this process finds the one that the nodes run.
+    /// The socket through which this process reaches a history database that runs on the nodes.
     pub way: Way,
 }
 
@@ -87,27 +89,27 @@ impl Default for History {
 }
 
 impl History {
-    /// One was named; what it holds is read, whether or not more is moved.
+    /// Returns whether a history database is configured. If so, its data is read even while archiving is off.
     pub fn is_named(&self) -> bool {
         !self.host.is_empty()
     }
 
-    /// PURE: with these settings in place of its own.
+    /// Returns a copy with these values applied. Pure.
     ///
     /// # Errors
-    /// When one of them cannot be.
+    /// If a value is invalid.
     pub fn with(&self, wanted: &Wanted) -> Result<History, StoreError> {
         let mut history = self.clone();
         change(HISTORY, &mut history, wanted).map_err(StoreError::Invalid)?;
         let place = |one: &History| (one.host.clone(), one.port, one.user.clone(), one.options.clone());
         if place(self) != place(&history) && !wanted.contains_key("password") {
-            // It was given for another server or account, and goes nowhere else.
+            // The password was entered for another server or account, and must not be sent anywhere else.
             history.password = Secret::default();
         }
         Ok(history)
     }
 
-    /// As `tconfig` names and keeps them.
+    /// Returns the settings as `tconfig` rows.
     fn rows(&self) -> [(&'static str, String); 20] {
         [
             ("history_db_enabled", u8::from(self.enabled).to_string()),
@@ -133,10 +135,10 @@ impl History {
         ]
     }
 
-    /// PURE: out of such rows. What is missing or odd is as by default.
+    /// Parses the settings from `tconfig` rows. Missing or invalid values get their defaults. Pure.
     fn of(rows: Vec<(String, String)>, password: String) -> History {
         let mut history = History { password: Secret::new(password), ..History::default() };
-        // Days may be there while events do not move.
+        // The number of days may be stored even while event archiving is off.
         let moves_events =
             rows.iter().any(|(token, value)| token == "history_event_enabled" && value.trim() == "1");
         for (token, value) in rows {
@@ -163,22 +165,23 @@ impl History {
                 _ => {}
             }
         }
-        // An older version resumes archiving without clearing the mark.
+        // An older version resumes archiving without clearing the paused flag.
         history.hold.paused &= !history.enabled;
         history
     }
 }
 
-/// Rows of the largest block: it is written within the time limit of a connection.
+/// Maximum number of rows in a batch, so that it can be written within the connection's timeout.
 const MOST_ROWS: u32 = 20_000;
 
-/// By the names that commands and pages have.
+/// The history settings, named as in the CLI and the console.
 pub static HISTORY: &[Setting<History>] = &[
     setting!(
         "url",
-        "Address",
+        "URL",
         Typed::Text,
-        "Of the history database, as mysql://USER@HOST:3306/NAME; \"here\" = the nodes run it",
+        "URL of the history database, as mysql://USER@HOST:3306/NAME; \"here\" = run it on the \
+         cluster's nodes",
         |h| h.url(),
         |h, typed| h.take_url(typed)?
     ),
@@ -186,52 +189,52 @@ pub static HISTORY: &[Setting<History>] = &[
         "password",
         "Password",
         Typed::Secret,
-        "Of that user",
+        "Password of the user in the URL",
         |h| h.password.expose().to_owned(),
         |h, typed| h.password = Secret::new(line(typed, 200)?)
     ),
-    setting!("days", "Days", Days 1..=36_500, "Days after which numeric samples move there", |h| h.days),
+    setting!("days", "Archive numeric samples after", Days 1..=36_500, "Days before numeric samples are archived", |h| h.days),
     setting!(
         "text_days",
-        "Days of texts",
+        "Archive text samples after",
         Days 0..=36_500,
-        "Days after which texts move there, too; 0 = they do not",
+        "Days before text samples are archived; 0 = never",
         |h| h.text_days
     ),
     setting!(
         "event_days",
-        "Days of events",
+        "Archive events after",
         Days 0..=36_500,
-        "Days after which events move there, too; 0 = they do not",
+        "Days before events are archived; 0 = never",
         |h| h.event_days
     ),
-    setting!("step", "Rows of a block", 100..=MOST_ROWS, "Rows that are moved at once", |h| h.step),
-    setting!("delay", "Pause", Seconds 0..=3600, "Seconds between two blocks; 0 = none", |h| h.delay_s),
+    setting!("step", "Batch size", 100..=MOST_ROWS, "Number of rows that are archived at once", |h| h.step),
+    setting!("delay", "Batch delay", Seconds 0..=3600, "Seconds between batches; 0 = no delay", |h| h.delay_s),
     setting!(
         "overlap",
         "Overlap",
         Hours 1..=8760,
-        "Hours that moved samples stay in the main database, too",
+        "Hours for which archived samples also remain in the main database",
         |h| h.overlap_h
     ),
 ];
 
-/// Days that the history database keeps samples, as its own `tconfig` has them; 0 = for ever.
+/// Retention periods of the history database in days, from its own `tconfig`; 0 = forever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct HistoryKeep {
-    /// Numbers; they go by whole months.
+    /// Retention of numeric samples, which are deleted in whole months.
     pub keep: u32,
-    /// Texts.
+    /// Retention of text samples.
     pub text_keep: u32,
-    /// Events.
+    /// Retention of events.
     pub event_keep: u32,
 }
 
 impl HistoryKeep {
-    /// PURE: whether samples stay there once they have moved.
+    /// Checks that archived data is still in the history database when it leaves the main database. Pure.
     ///
     /// # Errors
-    /// In words.
+    /// If a retention period is not longer than the archiving age plus the overlap.
     pub fn suits(&self, history: &History) -> Result<(), String> {
         let overlap_h = history.overlap_h;
         let kinds = [
@@ -243,8 +246,9 @@ impl HistoryKeep {
             let least = days + overlap_h.div_ceil(24);
             if days > 0 && (1..=least).contains(&keep) {
                 return Err(format!(
-                    "{name}: they move after {days} days and leave the main database {overlap_h} hours later, so after \
-                     {keep} days they would be nowhere; give more than {least}, or 0 = for ever"
+                    "{name}: data is archived after {days} days and deleted from the main database \
+                     {overlap_h} hours later, so a retention of {keep} days would lose it; use more \
+                     than {least}, or 0 = forever"
                 ));
             }
         }
@@ -252,27 +256,28 @@ impl HistoryKeep {
     }
 }
 
-/// Of the history database itself.
+/// The retention settings, which are stored in the history database itself.
 pub static HISTORY_KEEP: &[Setting<HistoryKeep>] = &[
     setting!(
         "keep",
-        "Days that numbers are kept there",
+        "Numeric sample retention",
         Days 0..=36_500,
-        "Days that the history database keeps numbers; 0 = for ever",
+        "Days for which the history database retains numeric samples; 0 = forever",
         |k| k.keep
     ),
     setting!(
         "text_keep",
-        "Days that texts are kept there",
+        "Text sample retention",
         Days 0..=36_500,
-        "Days that the history database keeps texts; 0 = for ever. Has to be said when texts begin to move",
+        "Days for which the history database retains text samples; 0 = forever. Required when you \
+         start archiving text samples",
         |k| k.text_keep
     ),
     setting!(
         "event_keep",
-        "Days that events are kept there",
+        "Event retention",
         Days 0..=36_500,
-        "Days that the history database keeps events; 0 = for ever",
+        "Days for which the history database retains events; 0 = forever",
         |k| k.event_keep
     ),
 ];
@@ -287,36 +292,39 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<History, sqlx::Error
 }
 
 impl Store {
-    /// The history database as it was named.
+    /// Returns the history database's settings.
     pub async fn history_settings(&self) -> Result<History, StoreError> {
         let mut conn = self.acquire().await?;
-        let history = run!(conn, "reading where old samples go", |c| Ok(read(c).await?))?;
+        let history = run!(conn, "reading the history settings", |c| Ok(read(c).await?))?;
         Ok(History { way: Way::beside(self.socket()), ..history })
     }
 }
 
-/// Names the history database, changes what moves there, or ends that. What the server says of it was looked at before.
+/// Configures the history database, changes what is archived, or stops archiving. The caller has already
+/// inspected the server.
 #[derive(Clone, Debug)]
 pub struct SetHistory {
-    /// As it is to be.
+    /// The new settings.
     pub history: History,
-    /// What it was made of; something else must not stand there by now. `None` = whatever stands there.
+    /// The settings that the new ones were derived from. The command fails if they have changed since;
+    /// `None` = no such check.
     pub before: Option<History>,
-    /// What was changed in the history database itself, for the audit.
+    /// Changes that were made in the history database itself, for the audit log.
     pub there: Vec<Changed>,
 }
 
 impl Command for SetHistory {
     type Done = ();
-    const DOING: &'static str = "changing where old samples go";
+    const DOING: &'static str = "changing the history settings";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
         let before = read(c).await?;
         let history = History { hold: before.hold_after(&self.history, now), ..self.history.clone() };
-        // An order that is repeated finds what it has done itself.
+        // A retried command finds its own result, which is not a conflict.
         if before != history && self.before.as_ref().is_some_and(|read| *read != before) {
             return Err(Stop::Error(StoreError::Taken(
-                "somebody else has just changed where old samples go; look at it (`elpis history status`) and try again"
+                "the history settings were just changed by someone else; review them with `elpis \
+                 history status` and try again"
                     .to_owned(),
             )));
         }
@@ -325,7 +333,8 @@ impl Command for SetHistory {
 }
 
 impl SetHistory {
-    /// Stores `history` in place of `before`, and lists the differences and the changes made `there` for the audit log.
+    /// Stores `history` in place of `before`, and lists the differences and the `remote_changes` for the
+    /// audit log.
     async fn write(
         c: &mut MySqlConnection,
         before: &History,
@@ -388,10 +397,10 @@ mod tests {
         let suits = |keep, text_keep, history: &History| {
             HistoryKeep { keep, text_keep, event_keep: 0 }.suits(history)
         };
-        assert!([0, 33].into_iter().all(|keep| suits(keep, 1, &history).is_ok()), "texts do not move");
+        assert!([0, 33].into_iter().all(|keep| suits(keep, 1, &history).is_ok()), "text samples are not archived");
         for keep in [1, 20, 32] {
             let why = suits(keep, 0, &history).unwrap_err();
-            assert!(why.starts_with("keep: ") && why.contains("give more than 32"), "{why}");
+            assert!(why.starts_with("keep: ") && why.contains("use more than 32"), "{why}");
         }
         let texts = History { text_days: 5, ..history };
         assert!(suits(0, 7, &texts).unwrap_err().starts_with("text_keep: ") && suits(0, 8, &texts).is_ok());

@@ -1,4 +1,4 @@
-//! Jobs that run once in the cluster: told to run now, one of them or all of the maintenance.
+//! Commands that request an immediate run of one cluster-wide job, or of all housekeeping jobs.
 
 use super::{Act, Applied, Command, Touched};
 use crate::StoreError;
@@ -13,18 +13,18 @@ statements! {
     MAINTAINED = "SELECT state, asked FROM tjob WHERE name=? FOR UPDATE";
 }
 
-/// What is done each hour to keep the database small: jobs, by name.
+/// Names of the housekeeping jobs, which run every hour to keep the database small.
 pub const MAINTENANCE: [&str; 2] = ["purge", COMPACTION];
-/// The one of them that can be left out.
+/// The downsampling job, which a housekeeping run may skip.
 pub const COMPACTION: &str = "compaction";
 
-/// Has a job run now: the worker that has it looks every two seconds.
+/// Requests an immediate run of a job. The worker that owns the job polls for requests every two seconds.
 #[derive(Clone, Debug)]
 pub struct RunJob(pub String);
 
 impl Command for RunJob {
     type Done = ();
-    const DOING: &'static str = "asking for a job";
+    const DOING: &'static str = "requesting a job run";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
         let name = &self.0;
@@ -35,9 +35,10 @@ impl Command for RunJob {
         if !known.contains(name) {
             let text = match &known[..] {
                 [] => format!(
-                    "job {name}: no worker has taken a job yet; `elpis cluster status` shows whether one runs"
+                    "job {name}: no worker has registered a job yet; `elpis cluster status` shows \
+                     whether a worker is running"
                 ),
-                known => format!("job {name}; jobs are {}", known.join(", ")),
+                known => format!("job {name}; the available jobs are {}", known.join(", ")),
             };
             return Err(StoreError::NotFound(text).into());
         }
@@ -46,18 +47,18 @@ impl Command for RunJob {
     }
 }
 
-/// Has all of the maintenance run now, unless it does already.
+/// Requests an immediate run of all housekeeping jobs, unless one is already running.
 #[derive(Clone, Copy, Debug)]
 pub struct RunMaintenance {
-    /// With the compaction.
+    /// Whether to include downsampling.
     pub compaction: bool,
-    /// If it runs already, once more afterwards.
+    /// Whether to request another run if housekeeping is already running.
     pub force: bool,
 }
 
 impl Command for RunMaintenance {
     type Done = Vec<&'static str>;
-    const DOING: &'static str = "asking for maintenance";
+    const DOING: &'static str = "requesting a housekeeping run";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Done>, Stop> {
         let jobs: Vec<_> =
@@ -67,14 +68,16 @@ impl Command for RunMaintenance {
                 sqlx::query_as(MAINTAINED).bind(name).fetch_optional(&mut *c).await?;
             let Some((state, asked)) = row else {
                 let text = format!(
-                    "job {name}: no worker has taken it yet; `elpis cluster status` shows whether one runs"
+                    "job {name}: no worker has registered it yet; `elpis cluster status` shows whether \
+                     a worker is running"
                 );
                 return Err(StoreError::NotFound(text).into());
             };
             if !self.force && (state == "running" || asked != 0) {
                 let text = format!(
-                    "maintenance is under way already: the job {name} runs, or begins in a moment; wait for its end \
-                     (`elpis job list`), or have it run once more after that with --force"
+                    "housekeeping is already in progress: the job {name} is running or about to start; \
+                     wait for it to finish (`elpis job list`), or use --force to run it again \
+                     afterwards"
                 );
                 return Err(StoreError::Taken(text).into());
             }

@@ -1,4 +1,5 @@
-//! Saying "mine" by the link in a message: on a telephone at 3 a.m. nobody signs in.
+//! Acknowledges problems through the link in a notification. It requires no sign-in, so that it is usable on
+//! a phone at 3 a.m.
 
 use super::{Acknowledge, Applied, Command};
 use crate::batch::Stop;
@@ -9,13 +10,14 @@ use crate::{Store, StoreError};
 use elpis_monitor::{ModuleId, Status};
 use sqlx::mysql::MySqlConnection;
 
-/// Characters of a token.
+/// Length of a token, in characters.
 const TOKEN: usize = 32;
 
 statements! {
     WAY_OF_LINK = "SELECT COALESCE(w.name, '') FROM tmessage t LEFT JOIN talert_actions w ON w.id=t.id_alert_action \
         WHERE t.token=?";
-    /// What the message told of, as far as it lasts: an old link says nothing of a new problem.
+    /// The notification's problems that are still open. An old link does not apply to a newer problem of the
+    /// same module.
     LINKED = "SELECT DISTINCT m.id_agent_module, a.alias, m.name, s.status, s.last_status_change, COALESCE(p.id_user, '') \
         FROM tmessage t JOIN tmessage o ON o.letter=t.id JOIN talert_template_modules seen \
         ON seen.id_agent_module=o.id_agent_module AND seen.id_alert_template=o.id_alert_template AND seen.begin=o.reference \
@@ -25,25 +27,25 @@ statements! {
     USE_LINK = "UPDATE tmessage SET token='' WHERE token=?";
 }
 
-/// A problem that a message told of, and that lasts.
+/// An open problem that a notification reported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Linked {
-    /// Its module.
+    /// The problem's module.
     pub module: ModuleId,
-    /// Name of the module.
+    /// Module name.
     pub name: String,
-    /// Its agent, as shown.
+    /// The agent's alias.
     pub agent: String,
-    /// State.
+    /// The module's current status.
     pub status: Status,
-    /// Since when, Unix seconds.
+    /// Time of the last status change, in Unix seconds.
     pub since: i64,
-    /// Who has it; empty = nobody.
+    /// The user who acknowledged the problem; empty = unacknowledged.
     pub owner: String,
 }
 
 async fn linked(c: &mut MySqlConnection, token: &str) -> Result<Option<(String, Vec<Linked>)>, sqlx::Error> {
-    // One that was used is empty.
+    // A used token is stored as an empty string, which must not match.
     if token.len() != TOKEN || !token.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(None);
     }
@@ -63,33 +65,34 @@ async fn linked(c: &mut MySqlConnection, token: &str) -> Result<Option<(String, 
 }
 
 impl Store {
-    /// To whom the message with this link went, and what it told of that lasts. `None` = no such link, or it was used.
+    /// Returns the name of the channel that received this link, and the notification's problems that are
+    /// still open. `None` = the link does not exist or was already used.
     pub async fn linked(&self, token: &str) -> Result<Option<(String, Vec<Linked>)>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading a message's link", |c| Ok(linked(c, token).await?))
+        run!(conn, "reading an acknowledgement link", |c| Ok(linked(c, token).await?))
     }
 }
 
-/// Whoever got this link has what it tells of. It works once.
+/// Acknowledges a notification's problems on behalf of the link's recipient. A link works only once.
 #[derive(Clone, Debug)]
 pub struct TakeByLink {
-    /// From the link.
+    /// The token from the link.
     pub token: String,
 }
 
 impl Command for TakeByLink {
-    /// Who has it now.
+    /// The channel name, which is recorded as the acknowledging user.
     type Done = String;
-    const DOING: &'static str = "acknowledging by a message's link";
+    const DOING: &'static str = "acknowledging through a notification link";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<String>, Stop> {
         let (user, problems) = linked(c, &self.token)
             .await?
-            .ok_or_else(|| StoreError::NotFound("this link: it was used, or is too old".to_owned()))?;
+            .ok_or_else(|| StoreError::NotFound("such link: it was already used or has expired".to_owned()))?;
         let modules: Vec<ModuleId> =
             problems.iter().filter(|one| one.owner.is_empty()).map(|one| one.module).collect();
         if modules.is_empty() {
-            let why = "there is nothing left to acknowledge: it is over, or somebody else has it";
+            let why = "there is nothing left to acknowledge: the problems are resolved or already acknowledged";
             return Err(StoreError::Invalid(why.to_owned()).into());
         }
         let acknowledge = Acknowledge { modules, user: user.clone(), ..Acknowledge::default() };

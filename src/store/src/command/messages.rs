@@ -11,7 +11,7 @@ use sqlx::mysql::MySqlConnection;
 statements! {
     UNDELIVERED = "SELECT m.state, m.letter, COALESCE(a.name, '') FROM tmessage m \
         LEFT JOIN talert_actions a ON a.id=m.id_alert_action WHERE m.id=? FOR UPDATE";
-    /// With those that went with it, so that they are the same letter again.
+    /// Requeues a notification with the rest of its group, so that they are sent as the same group again.
     SEND_AGAIN = "UPDATE tmessage SET state='queued', due_ms=?, tried_ms=0, tries=0, later=0, result='' \
         WHERE state IN ('failed', 'held') AND (id=? OR (letter>0 AND letter=?))";
     /// The resolves that were cancelled because these triggers had failed. They come later in the queue.
@@ -34,7 +34,7 @@ statements! {
         AND JSON_CONTAINS(?, CONCAT(m.id_alert_action)) AND NOT EXISTS (SELECT 1 FROM tmessage n \
         WHERE n.id_agent_module=m.id_agent_module AND n.id_alert_template=m.id_alert_template \
         AND n.id_alert_action=m.id_alert_action AND n.kind='fired' AND n.id>m.id AND n.state='sent')";
-    /// They are grouped anew, because other problems of their notification may have ended.
+    /// The notifications are regrouped, because other problems of their group may have been resolved.
     REQUEUE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tmessage m ON m.id=v.id \
         SET m.state='queued', m.due_ms=?, m.tried_ms=0, m.tries=0, m.letter=0, m.gather=1, m.later=0, m.rest='', m.result='' \
         WHERE m.state='failed'";
@@ -42,18 +42,19 @@ statements! {
         AND JSON_CONTAINS(?, CONCAT(id_alert_action))";
 }
 
-/// What becomes of a message that was refused or is held, and of those that went with it.
+/// An operator's decision on a notification that failed or needs review. It also applies to the rest of the
+/// notification's group.
 #[derive(Clone, Copy, Debug)]
 pub enum DecideMessage {
-    /// It is sent again, at this cluster time (Unix milliseconds).
+    /// Resends the notification with this ID at this cluster time, in Unix milliseconds.
     Resend(u64, i64),
-    /// Nobody has to hear of it any more.
+    /// Cancels the notification with this ID.
     Dismiss(u64),
 }
 
 impl Command for DecideMessage {
     type Done = ();
-    const DOING: &'static str = "deciding on a message";
+    const DOING: &'static str = "resending or dismissing a notification";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
         let (Self::Resend(id, _) | Self::Dismiss(id)) = *self;
@@ -61,11 +62,12 @@ impl Command for DecideMessage {
             sqlx::query_as(UNDELIVERED).bind(id).fetch_optional(&mut *c).await?;
         let Some((state, letter, way)) = found else {
             return Err(
-                StoreError::NotFound(format!("message {id}; `elpis alert messages` lists them")).into()
+                StoreError::NotFound(format!("notification {id}; `elpis alert notification list` lists them")).into()
             );
         };
         if !["failed", "held"].contains(&state.as_str()) {
-            let text = format!("message {id} is {state}: only one that failed or is held waits for a person");
+            let text = format!("notification {id} has the state {state}; only a notification that failed or needs review \
+             can be resent or dismissed");
             return Err(StoreError::Invalid(text).into());
         }
         if let Self::Resend(_, now_ms) = self {
@@ -76,13 +78,13 @@ impl Command for DecideMessage {
             Self::Dismiss(_) => (sqlx::query(DISMISS), Act::Changed),
         };
         query.bind(id).bind(letter).execute(&mut *c).await?;
-        let name = if way.is_empty() { id.to_string() } else { format!("{id} by {way}") };
+        let name = if way.is_empty() { id.to_string() } else { format!("{id} via {way}") };
         Ok(Applied::one((), Touched::new(act, "message", 0, &name)))
     }
 }
 
-/// Queues failed resolves and the failed triggers of open problems again, and makes waiting retries due. It applies to the channels that
-/// `is_repaired` selects, and to the rotations that they are members of.
+/// Requeues failed resolves and the failed triggers of open problems, and makes pending retries due. Applies
+/// to the channels that `is_repaired` selects, and to the rotations that they are members of.
 pub(super) async fn resume(
     c: &mut MySqlConnection,
     channels: &[Way],

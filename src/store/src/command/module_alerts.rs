@@ -13,7 +13,8 @@ use elpis_monitor::alert::{Rule, Subject, force};
 use elpis_monitor::{Agent, ModuleId};
 use sqlx::mysql::MySqlConnection;
 
-/// Paging services process events asynchronously, so a resolve right behind its trigger could overtake it.
+/// Delay of a forced alert's resolve, in milliseconds. Paging services process events asynchronously, so a
+/// resolve sent right after its trigger could overtake it.
 const RESOLVE_DELAY_MS: i64 = 5_000;
 
 statements! {
@@ -27,12 +28,12 @@ statements! {
 /// How a rule applies to one module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AlertMode {
-    /// It fires and notifies.
+    /// The rule fires and sends notifications.
     #[default]
     Enabled,
-    /// It fires and is listed as a suppressed problem, but notifies nobody.
+    /// The rule fires and is listed as a suppressed problem, but sends no notifications.
     Standby,
-    /// It is not evaluated.
+    /// The rule is not evaluated.
     Disabled,
 }
 
@@ -40,7 +41,7 @@ impl AlertMode {
     /// The names of all modes.
     pub const NAMES: &[&str] = &["enabled", "standby", "disabled"];
 
-    /// Its name.
+    /// Returns the mode's name.
     pub fn name(self) -> &'static str {
         match self {
             AlertMode::Enabled => "enabled",
@@ -49,10 +50,10 @@ impl AlertMode {
         }
     }
 
-    /// Parses a name.
+    /// Parses a mode name.
     ///
     /// # Errors
-    /// If it is none of [`AlertMode::NAMES`].
+    /// If the name is not in [`AlertMode::NAMES`].
     pub fn parse(name: &str) -> Result<AlertMode, StoreError> {
         let all = [AlertMode::Enabled, AlertMode::Standby, AlertMode::Disabled];
         let found = all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name.trim()));
@@ -163,7 +164,8 @@ impl Command for ForceAlert {
             force(rule, &subject, (*mode == AlertMode::Standby, *times_fired), self.now_ms);
         if notifications.is_empty() {
             let text = format!(
-                "the rule {} is on standby for this module, so it notifies nobody; enable it first",
+                "the rule {} is on standby for this module, so it sends no notifications; enable it \
+                 first",
                 rule.template.name
             );
             return Err(StoreError::Invalid(text).into());

@@ -1,4 +1,4 @@
-//! Other settings for modules, one or thousands at once.
+//! The command that changes the settings of one module or of thousands at once.
 
 use super::{Act, Applied, Change, Command, Touched, json_ids, names, tell};
 use crate::batch::{Stop, write};
@@ -15,7 +15,7 @@ use elpis_monitor::{Agent, AgentId, AgentOwn, Counts, Module, ModuleId, Status, 
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// Modules that one order may change.
+/// Maximum number of modules that one command may change.
 const MOST: usize = 10_000;
 
 statements! {
@@ -27,7 +27,7 @@ statements! {
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id FOR UPDATE");
     MODULES = concat!("SELECT ", module_columns!(), " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id WHERE m.delete_pending=0 FOR UPDATE");
-    /// Agents that name a module of their parent.
+    /// Child agents whose cascade protection refers to a module of their parent.
     NAMING = "SELECT a.id_agent FROM tagent a JOIN tagent_own o ON o.id_agent=a.id_agent WHERE a.id_parent IN \
         (SELECT v.id FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v) \
         AND JSON_VALUE(o.own, '$.cascade_module')<>''";
@@ -35,7 +35,7 @@ statements! {
         SET a.update_module_count=?";
 }
 
-/// Rows that stand get new settings; what a server writes there by itself is not among them.
+/// Updates the settings of existing modules. Columns that a service maintains automatically are not included.
 pub(super) const UPDATE: Bulk = Bulk {
     head: concat!("INSERT INTO tagent_module (id_agent_module, ", module_names!(), ") VALUES "),
     row: MODULE_MARKS_WITH_ID,
@@ -55,7 +55,7 @@ pub(super) const UPDATE: Bulk = Bulk {
     repeatable: true,
 };
 
-/// Changes settings of modules: all of them or none.
+/// Changes the settings of modules atomically.
 #[derive(Clone, Debug)]
 pub struct SetModules(pub Vec<Change<ModuleId>>);
 
@@ -67,7 +67,7 @@ impl Command for SetModules {
         match self.0.len() {
             n if n > MOST => {
                 let text =
-                    format!("{n} modules are more than {MOST}, the most that one order may change; split it");
+                    format!("cannot change {n} modules at once, the limit is {MOST}; split the request");
                 Err(StoreError::Invalid(text))
             }
             _ => Ok(()),
@@ -79,11 +79,11 @@ impl Command for SetModules {
     }
 }
 
-/// What stands, locked in the order of every writer.
+/// The current rows, locked in the same order as by every other writer.
 struct Locked {
     agents: HashMap<AgentId, Agent>,
     modules: Vec<Module>,
-    /// Of modules that may be enabled or disabled.
+    /// Statuses of the modules, read only if a module may be enabled or disabled.
     states: HashMap<ModuleId, Status>,
     owns: HashMap<AgentId, AgentOwn>,
 }
@@ -122,7 +122,7 @@ impl Locked {
     }
 }
 
-/// Changes settings of modules; gives back those that have others now.
+/// Applies the updates and returns the modules that changed.
 pub(super) async fn set(
     c: &mut MySqlConnection,
     changes: &[Change<ModuleId>],
@@ -132,7 +132,7 @@ pub(super) async fn set(
     let by_id: HashMap<ModuleId, &Change<ModuleId>> =
         changes.iter().map(|change| (change.id, change)).collect();
     if let ([only], true) = (changes, locked.modules.is_empty()) {
-        return Err(StoreError::NotFound(format!("module {}; `elpis module list` shows all", only.id)).into());
+        return Err(StoreError::NotFound(format!("module {}; `elpis module list` lists all modules", only.id)).into());
     }
     let (mut rows, mut touched, mut due) = (Vec::new(), Vec::new(), Vec::new());
     let mut counts: BTreeMap<AgentId, Counts> = BTreeMap::new();
@@ -152,9 +152,9 @@ pub(super) async fn set(
         let own_before = own.kept.len();
         own.kept.retain(|(of, name)| *of != before.id || !given_back.contains(name));
         let mut kept = Vec::new();
-        // What an agent's files would set again with the next one stays as it is wanted here; of limits they set those that
-        // are off.
-        // The built-in agent reports thresholds too, and an export has to tell an operator's from those.
+        // Settings that the agent's next report would overwrite become overrides. Reports only set thresholds
+        // that are off, so a threshold needs an override when it is turned off. The built-in agent also
+        // reports thresholds, and an export must distinguish an operator's thresholds from those.
         let is_reported_threshold = |one: &Changed| {
             matches!(one.name, "warning" | "critical") && (one.values.1 == "none" || is_built_in(&agent.name))
         };
@@ -198,7 +198,7 @@ pub(super) async fn set(
             counts.entry(agent.id).or_default().add(*status, if module.disabled { -1 } else { 1 });
         }
         if let Some(check) = module.check.as_mut() {
-            // Another question is asked at once.
+            // A check whose settings changed runs immediately.
             check.forced |= !module.disabled && before.check.as_ref() != Some(&*check);
         }
         if module.is_check() && runs_each(agent, &module) != runs_each(agent, before) {
@@ -215,7 +215,8 @@ pub(super) async fn set(
         let doubtful = json_ids(counts.keys().map(|agent| agent.0));
         let counts: Vec<(AgentId, Counts)> = counts.into_iter().collect();
         write::counts(c, &counts).await?;
-        // Its owner may commit one more change of state within the next second: the purge counts these agents anew.
+        // The data server may commit one more status change within the next second, so the purge job recounts
+        // these agents' modules.
         sqlx::query(DOUBT).bind(doubtful).bind(now).execute(&mut *c).await?;
     }
     let bind = |q: &mut crate::bulk::Binder, module: &Module| {
@@ -232,7 +233,7 @@ pub(super) async fn set(
     Ok(touched)
 }
 
-/// Refuses a name that another module of the agent has.
+/// Fails if two of the agent's modules would have the same name.
 async fn no_name_twice(c: &mut MySqlConnection, agent: AgentId, rows: &[Module]) -> Result<(), Stop> {
     let stand = names::modules(c, agent).await?;
     let new: HashMap<u32, &str> = rows
@@ -244,7 +245,7 @@ async fn no_name_twice(c: &mut MySqlConnection, agent: AgentId, rows: &[Module])
     for (id, name) in &stand {
         let name = new.get(id).copied().unwrap_or(name);
         if !names.insert(plain_name(name)) {
-            let text = format!("the agent has two modules named {name:?} then; nothing was changed");
+            let text = format!("the agent would have two modules named {name:?}; nothing was changed");
             return Err(StoreError::Taken(text).into());
         }
     }

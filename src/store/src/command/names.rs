@@ -1,4 +1,4 @@
-//! Agents and groups as people name them, within a transaction.
+//! Looks up agents, modules and groups by the names that users enter, within a transaction.
 
 use crate::StoreError;
 use crate::batch::Stop;
@@ -6,7 +6,7 @@ use crate::statements::statements;
 use elpis_monitor::{AgentId, GroupId, plain_name};
 use sqlx::mysql::MySqlConnection;
 
-/// Parents looked at above an agent.
+/// Maximum number of ancestors that the cycle check follows.
 const DEEPEST: usize = 100;
 
 statements! {
@@ -19,7 +19,7 @@ statements! {
     GROUP_PARENT = "SELECT parent FROM tgroup WHERE id_group=?";
 }
 
-/// The agent that is meant: `id:12`, its name, or the name that only it shows.
+/// Resolves an agent from `id:12`, its name, or an alias that no other agent has.
 pub(super) async fn agent(c: &mut MySqlConnection, key: &str) -> Result<AgentId, Stop> {
     let mut found: Vec<u32> = match key.strip_prefix("id:").map(str::parse::<u32>) {
         Some(Ok(id)) => sqlx::query_scalar(BY_ID).bind(id).fetch_all(&mut *c).await?,
@@ -30,31 +30,31 @@ pub(super) async fn agent(c: &mut MySqlConnection, key: &str) -> Result<AgentId,
     }
     match found[..] {
         [one] => Ok(AgentId(one)),
-        [] => Err(StoreError::NotFound(format!("agent {key}; `elpis agent list` shows all")).into()),
+        [] => Err(StoreError::NotFound(format!("agent {key}; `elpis agent list` lists all agents")).into()),
         _ => {
-            let text = format!("several agents are shown as {key:?}; use the name, or id: and the id");
+            let text = format!("several agents have the alias {key:?}; use the agent's name, or id: followed by its ID");
             Err(StoreError::Invalid(text).into())
         }
     }
 }
 
-/// The agent of exactly this name, for what makes one where there is none.
+/// Returns the agent with exactly this name. For callers that create the agent if it does not exist.
 pub(super) async fn exact_agent(c: &mut MySqlConnection, name: &str) -> Result<Option<AgentId>, Stop> {
     let found: Option<u32> = sqlx::query_scalar(BY_NAME).bind(name).fetch_optional(&mut *c).await?;
     Ok(found.map(AgentId))
 }
 
-/// Modules of an agent: id, name.
+/// Returns the ID and name of each of an agent's modules.
 pub(super) async fn modules(c: &mut MySqlConnection, of: AgentId) -> Result<Vec<(u32, String)>, sqlx::Error> {
     sqlx::query_as(ITS_MODULES).bind(of.0).fetch_all(&mut *c).await
 }
 
-/// All groups: id, name.
+/// Returns the ID and name of every group.
 pub(super) async fn groups(c: &mut MySqlConnection) -> Result<Vec<(u32, String)>, sqlx::Error> {
     sqlx::query_as(GROUP_NAMES).fetch_all(&mut *c).await
 }
 
-/// The group of this name, as agents' files find it: without letter case.
+/// Resolves a group by name, ignoring case as agents' reports do.
 pub(super) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId, Stop> {
     let groups = groups(c).await?;
     let exact = groups.iter().find(|(_, one)| one == name);
@@ -63,11 +63,12 @@ pub(super) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId
         return Ok(GroupId(*id));
     }
     let names: Vec<&str> = groups.iter().take(50).map(|(_, name)| name.as_str()).collect();
-    let text = format!("group {name:?}; there are {}. `elpis group add` makes one", names.join(", "));
+    let text = format!("group {name:?}; the existing groups are {}. Create a group with `elpis group add`", names.join(", "));
     Err(StoreError::NotFound(text).into())
 }
 
-/// Refuses a parent that stands below its child. `of`: the statement that names the parent of an id.
+/// Fails if `parent` is a descendant of `child`, or the hierarchy is too deep. `parent_sql` selects the
+/// parent of an ID.
 pub(super) async fn no_loop(
     c: &mut MySqlConnection,
     of: &'static str,
@@ -84,6 +85,6 @@ pub(super) async fn no_loop(
         }
         above = sqlx::query_scalar(of).bind(above).fetch_optional(&mut *c).await?.unwrap_or(0);
     }
-    let text = format!("{what}: its new parent stands below it, or too many stand above one another");
+    let text = format!("{what}: the new parent would create a cycle, or the hierarchy is too deep");
     Err(StoreError::Invalid(text).into())
 }

@@ -1,4 +1,4 @@
-//! Saying "mine": who has a problem, and who hands it back.
+//! Commands that acknowledge and unacknowledge problems.
 
 use super::{Act, Applied, Command, Touched, json_ids, tell};
 use crate::StoreError;
@@ -8,7 +8,7 @@ use elpis_monitor::setting::long;
 use elpis_monitor::{Agent, AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
 use sqlx::mysql::MySqlConnection;
 
-/// Problems of one order.
+/// Maximum number of problems in one command.
 const MOST: usize = 10_000;
 /// The latest end of a snooze: the last second of the year 9998. Later values are times in a smaller unit.
 const MAX_UNTIL: i64 = 253_370_764_799;
@@ -23,11 +23,11 @@ statements! {
         VALUES (?,?,?,?,?,?,?) ON DUPLICATE KEY UPDATE status=VALUES(status), utimestamp=VALUES(utimestamp), \
         until=VALUES(until), id_user=VALUES(id_user), note=VALUES(note)";
     LEAVE_PROBLEM = "DELETE FROM tproblem WHERE id_agent_module=?";
-    /// Whoever should be told is told anew.
+    /// Resets the firing count, so that the rule's channels are notified again.
     TELL_ANEW = "UPDATE talert_template_modules SET times_fired=0 WHERE id_agent_module=?";
 }
 
-/// The columns of `BROKEN_NOW`.
+/// The columns of `READ_PROBLEMS`.
 type BrokenRow = (u32, String, u32, String, String, u32, u8, i64);
 
 /// The module of a problem, with its agent.
@@ -36,7 +36,7 @@ struct Broken {
     name: String,
     agent: Agent,
     status: Status,
-    /// The condition of a rule holds for it.
+    /// Whether the module currently meets a rule's condition.
     has_alert: bool,
 }
 
@@ -53,13 +53,13 @@ async fn broken(c: &mut MySqlConnection, modules: &[ModuleId]) -> Result<Vec<Bro
     let found: Vec<Broken> = rows.into_iter().map(one).collect();
     match modules.iter().find(|id| found.iter().all(|one| one.module != **id)) {
         Some(gone) => {
-            Err(StoreError::NotFound(format!("problem {gone}; `elpis problem list` shows them")).into())
+            Err(StoreError::NotFound(format!("problem {gone}; `elpis problem list` lists them")).into())
         }
         None => Ok(found),
     }
 }
 
-/// Each agent once.
+/// Records a change for each of the problems' agents, once per agent.
 async fn tell_of(c: &mut MySqlConnection, broken: &[Broken]) -> Result<(), sqlx::Error> {
     let mut agents: Vec<&Agent> = broken.iter().map(|one| &one.agent).collect();
     agents.sort_by_key(|agent| agent.id);
@@ -67,16 +67,16 @@ async fn tell_of(c: &mut MySqlConnection, broken: &[Broken]) -> Result<(), sqlx:
     tell(c, agents.into_iter()).await
 }
 
-/// Somebody has these problems: nobody else is told until they are over or get worse.
+/// Acknowledges problems. Notifications stop until a problem is resolved or gets worse.
 #[derive(Clone, Debug, Default)]
 pub struct Acknowledge {
-    /// Their modules.
+    /// The problems' modules.
     pub modules: Vec<ModuleId>,
-    /// Who.
+    /// The user who acknowledges.
     pub user: String,
-    /// What is to be known of it.
+    /// An optional note.
     pub note: String,
-    /// Until when, Unix seconds; 0 = until it is over.
+    /// When the acknowledgement expires, in Unix seconds; 0 = when the problem is resolved.
     pub until: i64,
 }
 
@@ -86,7 +86,7 @@ impl Command for Acknowledge {
 
     fn check(&self) -> Result<(), StoreError> {
         if self.modules.is_empty() || self.modules.len() > MOST {
-            return Err(StoreError::Invalid(format!("which problems? Name 1 to {MOST}")));
+            return Err(StoreError::Invalid(format!("specify 1 to {MOST} problems")));
         }
         if self.until > MAX_UNTIL {
             return Err(StoreError::Invalid(format!(
@@ -99,7 +99,7 @@ impl Command for Acknowledge {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
         if self.until != 0 && self.until <= now {
-            return Err(StoreError::Invalid("that time is over already".to_owned()).into());
+            return Err(StoreError::Invalid("that time is in the past".to_owned()).into());
         }
         let broken = broken(c, &self.modules).await?;
         if let Some(well) = broken.iter().find(|one| one.status == Status::Normal && !one.has_alert) {
@@ -139,13 +139,13 @@ impl Command for Acknowledge {
     }
 }
 
-/// Nobody has these problems any more: who should be told is told anew.
+/// Unacknowledges problems, so that their channels are notified again.
 #[derive(Clone, Debug)]
 pub struct HandBack(pub Vec<ModuleId>);
 
 impl Command for HandBack {
     type Done = ();
-    const DOING: &'static str = "handing problems back";
+    const DOING: &'static str = "unacknowledging problems";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
         let broken = broken(c, &self.0).await?;

@@ -1,4 +1,5 @@
-//! Deleting modules and agents: gone from every page at once; stored samples age out.
+//! Commands that delete modules and agents. They disappear from the console immediately; their stored samples
+//! expire with the retention period.
 
 use super::{Act, Applied, Command, Touched, tell};
 use crate::StoreError;
@@ -28,11 +29,11 @@ statements! {
     DROP_AGENT = "DELETE FROM tagent WHERE id_agent=?";
 }
 
-/// A module that stands.
+/// A module that exists and is not pending deletion.
 pub(super) struct Standing {
     pub(super) agent: AgentId,
     pub(super) disabled: bool,
-    /// As `tagent_module.id_module`.
+    /// The server kind, as stored in `tagent_module.id_module`.
     pub(super) kind: u16,
     pub(super) name: String,
 }
@@ -45,7 +46,7 @@ pub(super) async fn standing(c: &mut MySqlConnection, module: ModuleId) -> Resul
     Ok(Standing { agent: AgentId(agent), disabled: disabled != 0, kind, name })
 }
 
-/// Locks the agent's row, tells the servers of a change, and gives back the name that it shows.
+/// Locks the agent's row, records a change for the services, and returns the agent's alias.
 pub(super) async fn touch(c: &mut MySqlConnection, agent: AgentId) -> Result<String, Stop> {
     let row = sqlx::query(LOCK).bind(agent.0).fetch_optional(&mut *c).await?;
     let row = row.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?;
@@ -75,7 +76,8 @@ impl Command for DeleteModule {
                 write::counts(c, &[(agent, counts)]).await?;
             }
         }
-        // Its owner may commit one more change of it within the next second: the purge counts this agent anew.
+        // The data server may commit one more change to the module within the next second, so the purge job
+        // recounts this agent's modules.
         sqlx::query(DOUBT).bind(now).bind(agent.0).execute(&mut *c).await?;
         let alias = touch(c, agent).await?;
         let gone = sqlx::query(PENDING).bind(module.0).execute(&mut *c).await?;
@@ -99,7 +101,7 @@ impl Command for DeleteAgent {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
         let agent = self.0;
-        // Locks in the order of every writer: states, contacts, counters, agent, modules.
+        // Lock in the same order as every other writer: states, contacts, counters, agent, modules.
         sqlx::query(AGENT_STATES).bind(agent.0).fetch_all(&mut *c).await?;
         sqlx::query(DROP_STATES).bind(agent.0).execute(&mut *c).await?;
         sqlx::query(DROP_CONTACTS).bind(agent.0).execute(&mut *c).await?;

@@ -1,4 +1,4 @@
-//! What a restore has paused in alerting, and the command that resumes it.
+//! The parts of alerting that a restore pauses, and the command that resumes them.
 
 use super::{Act, Applied, Command, Touched};
 use crate::batch::Stop;
@@ -26,27 +26,29 @@ statements! {
         WHERE state='held' AND result LIKE 'restored from a backup%'";
 }
 
-/// What is still paused since the database was restored from a backup.
+/// The parts of alerting that are still paused after the database was restored from a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestorePause {
-    /// The heartbeat URL is not requested.
+    /// Whether requests to the heartbeat URL are paused.
     pub heartbeat: bool,
-    /// Notifications that were queued in the backup and need review.
+    /// Number of notifications that were queued in the backup and need review.
     pub notifications: i64,
 }
 
 impl RestorePause {
-    /// What is paused and how to resume it; `None` = nothing is.
+    /// Returns a notice that explains what is paused and how to resume it; `None` = nothing is paused.
     pub fn notice(&self) -> Option<String> {
         let heartbeat = self.heartbeat.then(|| {
-            "The heartbeat is paused since the restore, so that a drill cannot hide a failure of the original cluster. If \
-             this cluster replaces that one, run `elpis backup resume`."
+            "The heartbeat has been paused since the restore, so that a restore drill cannot hide a \
+             failure of the original cluster. If this cluster replaces the original, run `elpis backup \
+             resume`."
                 .to_owned()
         });
         let notifications = (self.notifications > 0).then(|| {
             format!(
-                "Notifications that were queued in the backup ({}) are held, because the original cluster may have sent \
-                 them. Run `elpis backup resume` with `--notifications resend` or `--notifications dismiss`.",
+                "Notifications that were queued in the backup ({}) need review, because the original \
+                 cluster may have sent them. Run `elpis backup resume` with `--notifications resend` or \
+                 `--notifications dismiss`.",
                 self.notifications
             )
         });
@@ -68,19 +70,20 @@ async fn read(c: &mut MySqlConnection) -> Result<RestorePause, sqlx::Error> {
     })
 }
 
-/// The clusters that queued the notifications of restored backups: the last id of each, and its UUID, oldest first.
+/// The clusters that queued the notifications of restored backups, oldest first: each cluster's last
+/// notification ID and its UUID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotificationOrigins(Vec<(u64, String)>);
 
 impl NotificationOrigins {
-    /// The UUID of the cluster that queued a notification; `None` = this cluster did.
+    /// Returns the UUID of the cluster that queued a notification; `None` = this cluster did.
     pub fn of(&self, notification: u64) -> Option<&str> {
         self.0.iter().find(|(last, _)| notification <= *last).map(|(_, uuid)| uuid.as_str())
     }
 }
 
 impl Store {
-    /// The clusters that queued the notifications of restored backups.
+    /// Returns the clusters that queued the notifications of restored backups.
     pub async fn notification_origins(&self) -> Result<NotificationOrigins, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the origins of restored notifications", |c| {
@@ -93,27 +96,27 @@ impl Store {
         })
     }
 
-    /// What is still paused since a restore.
+    /// Returns the parts of alerting that are still paused after a restore.
     pub async fn restore_pause(&self) -> Result<RestorePause, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading what a restore has paused", |c| Ok(read(c).await?))
     }
 }
 
-/// What becomes of the notifications that were queued in the backup.
+/// How to handle the notifications that were queued in the backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RestoredNotifications {
-    /// They stay for review one by one.
+    /// Leave them for individual review.
     #[default]
     Keep,
-    /// They are sent, marked as possible repeats.
+    /// Send them, marked as possible duplicates.
     Resend,
-    /// They are cancelled.
+    /// Cancel them.
     Dismiss,
 }
 
-/// Resumes the heartbeat after a restore, and decides on the notifications that were queued in the backup.
+/// Resumes the heartbeat after a restore, and handles the notifications that were queued in the backup.
 #[derive(Clone, Copy, Debug)]
 pub struct ResumeAfterRestore(pub RestoredNotifications);
 

@@ -1,4 +1,5 @@
-//! Saving a channel's schedule: an edited on-call rotation keeps its current shift, and the response states the result.
+//! Helpers for saving a channel's schedule: an edited on-call rotation keeps its current shift, and the
+//! response describes the result.
 
 use crate::{Turn, Way};
 use elpis_monitor::Wanted;
@@ -6,7 +7,8 @@ use elpis_monitor::alert::{Rota, Window};
 use elpis_monitor::time::{format_time, offset_at, zone_name};
 use jiff::tz::TimeZone;
 
-/// The requested settings, with a rotation in `to` rewritten so that the current shift of the `stored` channel continues.
+/// Returns the requested settings, with a rotation in `to` rewritten so that the current shift of the
+/// `stored` channel continues.
 pub(super) fn keep_shift(
     wanted: &Wanted,
     stored: Option<&Way>,
@@ -22,7 +24,8 @@ pub(super) fn keep_shift(
     Ok(wanted)
 }
 
-/// Who is on call and when the channel is active; empty = it has neither a rotation nor hours.
+/// Describes who is on call and when the channel is active; empty = the channel has neither a rotation nor
+/// active hours.
 pub(super) fn summary(channel: &Way, channels: &[Way], now: i64, zone: &TimeZone) -> String {
     let local_s = now + offset_at(zone, now);
     let on_call = Rota::typed(&channel.to).and_then(Result::ok).map(|rota| {

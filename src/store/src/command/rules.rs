@@ -1,4 +1,4 @@
-//! Alert rules: made, changed, deleted, and the ones that a new cluster begins with.
+//! Commands that create, change and delete alert rules, and the default rules for a new cluster.
 
 use super::names;
 use super::{Act, Applied, Command, PutWay, Touched, delivery, json_ids, ways};
@@ -18,7 +18,8 @@ statements! {
         time_threshold=?, monday=?, tuesday=?, wednesday=?, thursday=?, friday=?, saturday=?, sunday=?, time_from=?, time_to=?, \
         recovery_notify=?, priority=?, field1=?, field1_recovery=?, tells=?, gather=? WHERE id=?";
     DROP_RULE = "DELETE FROM talert_templates WHERE id=?";
-    /// Open alerts stay if the rule has recovery switched on: the outbox resolves them.
+    /// Open alerts remain if the rule has recovery notifications enabled, so that the outbox can resolve
+    /// them.
     DROP_WATCHES = "DELETE FROM talert_template_modules WHERE id_alert_template=? AND (internal_counter=0 OR ?=0)";
     PUT_FIELDS = "INSERT INTO talert_template_fields (id_alert_template, description, field1, field2, field3, field1_recovery, \
         field2_recovery, field3_recovery) VALUES (?,?,?,?,?,?,?,?)";
@@ -29,21 +30,21 @@ statements! {
     RULE_TELLS = "SELECT name, tells FROM talert_templates";
 }
 
-/// A rule as a person sets it up: group and ways by name.
+/// A rule's editable settings, with its group and channels referenced by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RuleSettings {
     /// The rule.
     pub rule: Rule,
-    /// Name of the group whose agents it watches; empty = all.
+    /// Name of the group whose agents the rule applies to; empty = all.
     pub group: String,
-    /// Who is told, by names.
+    /// The channels to notify, by name.
     pub tells: Vec<(String, Tell)>,
 }
 
-/// The longest repeat interval, for rules that should never repeat.
+/// Maximum repeat interval in seconds, for rules that should never repeat.
 const MAX_PERIOD_S: u32 = 36_500 * 86_400;
 
-/// A setting for one of the macros `_field1_` to `_field3_`.
+/// Defines the setting for one of the macros `_field1_` to `_field3_`.
 macro_rules! field {
     ($name:literal, $label:literal, $list:ident[$index:literal], $help:literal) => {
         setting!(
@@ -57,7 +58,7 @@ macro_rules! field {
     };
 }
 
-/// The number of a rule's fields.
+/// Number of custom fields in a rule.
 const FIELDS: usize = 3;
 
 fn set_field(fields: &mut Vec<String>, index: usize, text: String) {
@@ -67,27 +68,27 @@ fn set_field(fields: &mut Vec<String>, index: usize, text: String) {
     }
 }
 
-/// Settings of rules, in the order of a sentence.
+/// Settings of alert rules, in an order that reads like a sentence.
 pub static RULE: &[Setting<RuleSettings>] = &[
     setting!(
         "modules",
         "Modules",
         ..=600,
-        "Names of modules, with commas; * stands for anything, empty = all",
+        "Module names, separated by commas; * is a wildcard, empty = all modules",
         |r| r.rule.scope.modules
     ),
     setting!(
         "agents",
         "Agents",
         ..=255,
-        "Names of their agents, with commas; * stands for anything, empty = all",
+        "Agent names, separated by commas; * is a wildcard, empty = all agents",
         |r| r.rule.scope.agents
     ),
-    setting!("group", "Group", ..=100, "Group of their agents, with the groups in it; empty = all", |r| r
+    setting!("group", "Group", ..=100, "The agents' group, including its subgroups; empty = all groups", |r| r
         .group),
     setting!(
         "when",
-        "When",
+        "Condition",
         Typed::Text,
         "critical, warning, unknown, not normal, changed, always, above 90, at least 90, below 10, at most 10, is 0, matches TEXT, \
          avg of last 15 min above 90, within 10..20 or outside 10..20. The values 10 and 20 are neither within nor outside",
@@ -96,31 +97,33 @@ pub static RULE: &[Setting<RuleSettings>] = &[
     ),
     setting!(
         "values_in_a_row",
-        "Values in a row",
+        "Consecutive samples",
         Typed::Number,
-        "The rule fires after this many consecutive samples meet the condition. The status of an asynchronous module counts at once",
+        "The rule fires after this many consecutive samples meet the condition. The status of an \
+         asynchronous module takes effect immediately",
         |r| (r.rule.template.limits.min_alerts + 1).to_string(),
         |r, typed| r.rule.template.limits.min_alerts = whole(typed, 1, 1000)? - 1
     ),
     setting!(
         "tell",
-        "Tell",
+        "Notify",
         Typed::Text,
-        "Names of ways, with commas: Kim, Robin after 15 min. Who comes later is told if nobody acknowledges",
+        "Channels, separated by commas. To escalate, add a delay: \"Primary, Secondary after 15 min\" \
+         notifies Secondary if the problem is still unacknowledged after 15 minutes",
         |r| tells_shown(&r.tells),
         |r, typed| r.tells = tells_typed(&line(typed, 1000)?)?
     ),
     setting!(
         "recovery",
-        "Tell the end",
+        "Notify on recovery",
         Typed::Flag,
-        "The same people are told when it is over",
+        "Notify the same channels when the problem is resolved",
         |r| yes_no(r.rule.tells_end),
         |r, typed| r.rule.tells_end = flag(typed)?
     ),
     setting!(
         "gather",
-        "Gather",
+        "Group wait",
         Typed::Text,
         "How long to collect alerts into one notification, up to 1 h; 0 = send each one immediately",
         |r| format_duration(r.rule.gather_s),
@@ -128,31 +131,32 @@ pub static RULE: &[Setting<RuleSettings>] = &[
     ),
     setting!(
         "at_most",
-        "At most",
+        "Maximum notifications",
         1..=10_000,
-        "So often it fires within the period, with each value that is so",
+        "How many times the rule fires within the repeat interval, once for each sample that meets the \
+         condition",
         |r| r.rule.template.limits.max_alerts
     ),
     setting!(
         "period",
-        "Period",
+        "Repeat interval",
         Typed::Text,
-        "The rule fires again after this time if the problem lasts, such as 4 h; at least 1 min",
+        "The rule fires again after this time if the problem persists, such as 4 h; at least 1 min",
         |r| format_duration(u32::try_from(r.rule.template.limits.period_s).unwrap_or(0)),
         |r, typed| r.rule.template.limits.period_s =
             parse_duration_in(typed, Unit::Seconds, 60..=MAX_PERIOD_S)?.into()
     ),
     setting!(
         "days",
-        "Days",
+        "Active days",
         Typed::Text,
-        "Weekdays on which it fires: mon-fri, or sat sun; empty = all",
+        "Weekdays on which the rule fires, such as mon-fri or sat sun; empty = every day",
         |r| r.rule.template.window.shown_days(),
         |r, typed| r.rule.template.window.set_days(typed)?
     ),
     setting!(
         "hours",
-        "Hours",
+        "Active hours",
         Typed::Text,
         "Active hours in the cluster's time zone, such as 08:00-18:00; empty = always. A night belongs to the day on which it \
          starts: fri with 22:00-06:00 lasts until Saturday 06:00",
@@ -163,27 +167,28 @@ pub static RULE: &[Setting<RuleSettings>] = &[
         "priority",
         "Priority",
         Typed::Choice(&["critical", "warning", "normal", "informational", "maintenance"]),
-        "How severe its events are. Only critical ones hold back alerts behind a broken agent",
+        "Severity of the rule's events. Only critical rules suppress the alerts of dependent agents",
         |r| r.rule.priority_name().to_owned(),
         |r, typed| r.rule.template.priority = PRIORITIES
             .iter()
             .find(|(name, _)| name.eq_ignore_ascii_case(typed.trim()))
             .map(|(_, is)| *is)
-            .ok_or_else(|| format!("{typed:?} is no priority"))?
+            .ok_or_else(|| format!("{typed:?} is not a valid priority"))?
     ),
     setting!(
         "text",
-        "Text",
+        "Notification text",
         Typed::Text,
-        "What a message says first: _agent_, _module_, _data_ and other macros are replaced; empty = the usual",
+        "Text at the start of a notification. _agent_, _module_, _data_ and other macros are replaced; \
+         empty = the default text",
         |r| r.rule.text.clone(),
         |r, typed| r.rule.text = line(typed, 500)?
     ),
     setting!(
         "recovery_text",
-        "Text of the end",
+        "Recovery text",
         Typed::Text,
-        "The same when it is over",
+        "Text at the start of the notification that is sent when the problem is resolved",
         |r| r.rule.recovery_text.clone(),
         |r, typed| r.rule.recovery_text = line(typed, 500)?
     ),
@@ -223,18 +228,18 @@ pub static RULE: &[Setting<RuleSettings>] = &[
     ),
     setting!(
         "disabled",
-        "Off",
+        "Disabled",
         Typed::Flag,
-        "It watches nothing",
+        "The rule is not evaluated",
         |r| yes_no(r.rule.disabled),
         |r, typed| r.rule.disabled = flag(typed)?
     ),
 ];
 
 impl RuleSettings {
-    /// A rule as a person sets it up. `groups`: ids and names.
+    /// Returns the editable settings of a rule. `groups` holds the ID and name of every group.
     pub fn of(rule: &Rule, ways: &[Way], groups: &[(u32, String)]) -> RuleSettings {
-        // The first one is the group that was chosen; those within it follow.
+        // The scope lists the selected group first, followed by its subgroups.
         let named = |id: &GroupId| {
             let found = groups.iter().find(|(one, _)| *one == id.0);
             found.map_or_else(|| format!("id:{id}"), |(_, name)| name.clone())
@@ -251,7 +256,7 @@ impl RuleSettings {
     }
 }
 
-/// Rules that take a way, by name.
+/// Returns the names of the rules that notify a channel.
 pub(super) async fn that_tell(c: &mut MySqlConnection, way: u32) -> Result<Vec<String>, sqlx::Error> {
     let rules: Vec<(String, String)> = sqlx::query_as(RULE_TELLS).fetch_all(&mut *c).await?;
     let tells = |json: &str| serde_json::from_str::<Vec<Tell>>(json).unwrap_or_default();
@@ -259,12 +264,12 @@ pub(super) async fn that_tell(c: &mut MySqlConnection, way: u32) -> Result<Vec<S
     Ok(rules.into_iter().filter(takes).map(|(name, _)| name).collect())
 }
 
-/// Makes a rule, or changes the one of this name.
+/// Creates a rule, or updates the existing one with this name.
 #[derive(Clone, Debug)]
 pub struct PutRule {
-    /// Its name.
+    /// Rule name.
     pub name: String,
-    /// What is to become of it.
+    /// The settings to apply.
     pub wanted: Wanted,
 }
 
@@ -272,12 +277,12 @@ async fn alerting(c: &mut MySqlConnection) -> Result<Alerting, Stop> {
     Ok(crate::alerts::read(c, None).await?.unwrap_or_default())
 }
 
-/// The rule with this name, in any letter case.
+/// Returns the rule with this name, ignoring case.
 pub(super) async fn named(c: &mut MySqlConnection, name: &str) -> Result<Rule, Stop> {
     let wanted = name.trim().to_lowercase();
     let found = alerting(c).await?.rules.into_iter().find(|rule| rule.template.name.to_lowercase() == wanted);
     found.ok_or_else(|| {
-        StoreError::NotFound(format!("alert rule {name:?}; `elpis alert rules` lists them")).into()
+        StoreError::NotFound(format!("alert rule {name:?}; `elpis alert rule list` lists them")).into()
     })
 }
 
@@ -294,7 +299,7 @@ async fn put_fields(c: &mut MySqlConnection, id: u32, rule: &Rule) -> Result<(),
 }
 
 impl Command for PutRule {
-    /// Its number.
+    /// The rule's ID.
     type Done = u32;
     const DOING: &'static str = "changing an alert rule";
 
@@ -302,7 +307,7 @@ impl Command for PutRule {
         match line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
             _ => Err(StoreError::Invalid(format!(
-                "{:?} is no name of a rule: it has 1 to 100 characters",
+                "{:?} is not a valid rule name: use 1 to 100 characters",
                 self.name
             ))),
         }
@@ -330,7 +335,7 @@ impl Command for PutRule {
         }
         if tells.is_empty() {
             return Err(
-                StoreError::Invalid(format!("rule {name}: it needs `tell`: who should be told?")).into()
+                StoreError::Invalid(format!("rule {name}: specify at least one channel to notify (`--notify`; the setting `tell`)")).into()
             );
         }
         let (id, act) = match stands {
@@ -361,7 +366,8 @@ impl Command for PutRule {
         query = query.bind(&after.rule.text).bind(&after.rule.recovery_text);
         let json = serde_json::to_string(&tells).unwrap_or_default();
         query.bind(json).bind(gather_s).bind(id).execute(&mut *c).await?;
-        // Only then, so that rules can be changed during a rolling update, before the table exists.
+        // Write the fields only if they changed, so that rules can be edited during a rolling update, before
+        // the table exists.
         if changed.iter().any(|one| one.name == "description" || one.name.contains("field")) {
             put_fields(c, id, &after.rule).await?;
         }
@@ -404,29 +410,30 @@ impl Command for DeleteRule {
     }
 }
 
-/// Everything that a first message needs: a relay, a way, and rules that cover all that is watched.
+/// Sets up everything needed for a first notification: an SMTP server, a channel, and rules that cover all
+/// modules.
 #[derive(Clone, Debug, Default)]
 pub struct SetUpAlerts {
-    /// Mail addresses; empty = no mail.
+    /// Email addresses; empty = no email channel.
     pub mail: String,
-    /// Web address of a service; empty = none.
+    /// URL of a webhook or service; empty = no webhook channel.
     pub web: String,
-    /// How messages leave.
+    /// Delivery settings to apply.
     pub delivery: Wanted,
 }
 
-/// Rules of a new cluster: name, when, values in a row.
+/// The default rules for a new cluster: name, condition, consecutive samples.
 const FIRST_RULES: [(&str, &str, &str); 2] = [("Critical", "critical", "2"), ("Silent", "unknown", "1")];
 
 impl Command for SetUpAlerts {
-    /// Names of the ways.
+    /// Names of the channels.
     type Done = Vec<String>;
-    const DOING: &'static str = "setting alerts up";
+    const DOING: &'static str = "setting up alerts";
 
     fn check(&self) -> Result<(), StoreError> {
         match self.mail.trim().is_empty() && self.web.trim().is_empty() {
             true => Err(StoreError::Invalid(
-                "where should alerts go? Name a mail address or a web address".into(),
+                "specify an email address or a URL to send notifications to".into(),
             )),
             false => Ok(()),
         }
@@ -438,7 +445,7 @@ impl Command for SetUpAlerts {
         };
         let mut touched: Vec<Touched> = delivery::set(c, &self.delivery).await?.into_iter().collect();
         if !self.mail.trim().is_empty() && delivery::read(c).await?.relays.is_empty() {
-            let text = "which server takes the mails? Name a relay, such as smtp://mail.example.org:587";
+            let text = "email requires an SMTP server; specify one, such as smtp://mail.example.org:587";
             return Err(StoreError::Invalid(text.to_owned()).into());
         }
         let mut made = Vec::new();
@@ -453,7 +460,7 @@ impl Command for SetUpAlerts {
         let (rules, ways) = (alerting(c).await?.rules, ways::all(c).await?);
         for (name, when, values) in FIRST_RULES {
             let stands = rules.iter().find(|rule| rule.template.name == name);
-            // Who was told before is told in future, too.
+            // Keep the channels that the rule already notifies.
             let told = stands.map_or_else(Vec::new, |rule| RuleSettings::of(rule, &ways, &[]).tells);
             let new = made.iter().filter(|way| told.iter().all(|(one, _)| one != *way));
             let told: Vec<_> =
@@ -470,7 +477,7 @@ impl Command for SetUpAlerts {
 }
 
 impl Store {
-    /// Rules as a person sets them up.
+    /// Returns the editable settings of all rules.
     pub async fn rules(&self) -> Result<Vec<RuleSettings>, StoreError> {
         let (alerting, ways, groups) = tokio::try_join!(self.alerting(None), self.ways(), self.groups())?;
         let groups: Vec<(u32, String)> = groups.into_iter().map(|group| (group.id.0, group.name)).collect();

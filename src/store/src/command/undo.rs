@@ -1,4 +1,4 @@
-//! Taking back an order that changed settings, as long as nobody changed them again.
+//! Undoes a command that changed settings, provided that they have not been changed again since.
 
 use super::{Act, Applied, Change, Command, Touched, agents, modules};
 use crate::batch::Stop;
@@ -6,19 +6,19 @@ use crate::{StoreError, audit};
 use elpis_monitor::{AgentId, ModuleId, Wanted};
 use sqlx::mysql::MySqlConnection;
 
-/// Sets what an order changed back to what was before. The row of the audit that it left names the order.
+/// Restores the settings that a command changed. The command is identified by the ID of its audit log entry.
 #[derive(Clone, Copy, Debug)]
 pub struct Undo(pub u64);
 
 impl Command for Undo {
-    /// `false`: secrets were changed, too, and stay.
+    /// Whether everything was undone; `false` = the command also changed secrets, which are not restored.
     type Done = bool;
-    const DOING: &'static str = "undoing an order";
+    const DOING: &'static str = "undoing a change";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<bool>, Stop> {
         let touched = audit::detail(c, self.0).await?;
         if !can_undo(&touched) {
-            let text = "this order cannot be undone: only changes of settings of modules and agents can";
+            let text = "this action cannot be undone: only changes to module and agent settings can be undone";
             return Err(StoreError::Invalid(text.to_owned()).into());
         }
         let mut done = modules::set(c, &back(&touched, "module", ModuleId), now).await?;
@@ -28,7 +28,7 @@ impl Command for Undo {
     }
 }
 
-/// Nothing but settings of modules and agents were changed, and not only secrets.
+/// Returns whether a command changed only module and agent settings, and not just secrets.
 pub(crate) fn can_undo(touched: &[Touched]) -> bool {
     let is_setting = |one: &Touched| {
         one.act == Act::Changed
@@ -40,7 +40,7 @@ pub(crate) fn can_undo(touched: &[Touched]) -> bool {
 
 fn back<Id>(touched: &[Touched], kind: &str, id: fn(u32) -> Id) -> Vec<Change<Id>> {
     let change = |one: &Touched| {
-        // What nobody may read is not in the audit either, and stays.
+        // Secrets are not stored in the audit log, so they cannot be restored.
         let readable = || one.changes.iter().filter(|(_, before, after)| before != after);
         let wanted: Wanted = readable().map(|(name, before, _)| (name.clone(), before.clone())).collect();
         let stands: Wanted = readable().map(|(name, _, after)| (name.clone(), after.clone())).collect();

@@ -1,4 +1,4 @@
-//! People who may sign in: added, changed, locked out.
+//! Commands that add, change and delete console users.
 
 use super::{Act, Applied, Command, Touched};
 use crate::batch::Stop;
@@ -22,7 +22,7 @@ fn role(is_admin: bool) -> String {
     if is_admin { "admin" } else { "reader" }.to_owned()
 }
 
-/// Adds somebody who may sign in.
+/// Adds a user.
 #[derive(Clone, Debug)]
 pub struct AddUser(pub User);
 
@@ -35,7 +35,7 @@ impl Command for AddUser {
         let plain = |c: char| c.is_alphanumeric() || "._-@+".contains(c);
         if name.is_empty() || name.chars().count() > 150 || !name.chars().all(plain) {
             return Err(StoreError::Invalid(format!(
-                "{name:?} is no name to sign in with: it has 1 to 150 letters, digits and . _ - @ +"
+                "{name:?} is not a valid user name: use 1 to 150 letters, digits and . _ - @ +"
             )));
         }
         Ok(())
@@ -49,7 +49,7 @@ impl Command for AddUser {
             let new = sqlx::query(ADD_USER).bind(name).bind(&user.full_name).bind(user.password.expose());
             match new.bind(admin).bind(now).execute(&mut *c).await {
                 Err(error) if number(&error) == Some(DUPLICATE) => {
-                    let text = format!("there is a user {name} already; `elpis user set` changes the role");
+                    let text = format!("user {name} already exists; `elpis user set` changes the role");
                     return Err(StoreError::Taken(text).into());
                 }
                 done => done?,
@@ -61,25 +61,26 @@ impl Command for AddUser {
     }
 }
 
-/// Enabled users, locked; refuses to go on without one of this name, or when no other administrator is left.
+/// Locks all enabled users and returns whether `name` is an administrator. Fails if the user does not exist,
+/// or if `loses_admin` is set and no other administrator would remain.
 async fn may_lose(c: &mut MySqlConnection, name: &str, loses_admin: bool) -> Result<bool, Stop> {
     let users: Vec<(String, u8)> = sqlx::query_as(LOCK_USERS).fetch_all(&mut *c).await?;
     let found = users.iter().find(|(user, _)| user == name);
     let (_, admin) = found.ok_or_else(|| StoreError::NotFound(format!("user {name}")))?;
     let others = users.iter().any(|(user, admin)| user != name && *admin != 0);
     if loses_admin && *admin != 0 && !others {
-        let text = format!("{name} is the only administrator; make another one first");
+        let text = format!("{name} is the only administrator; add another administrator first");
         return Err(StoreError::Taken(text).into());
     }
     Ok(*admin != 0)
 }
 
-/// Makes a user an administrator, or a reader.
+/// Sets a user's role to administrator or viewer.
 #[derive(Clone, Debug)]
 pub struct SetUser {
-    /// Name to sign in with.
+    /// User name.
     pub name: String,
-    /// May change everything; else only look.
+    /// Whether the user may change everything; otherwise access is read-only.
     pub is_admin: bool,
 }
 
@@ -99,7 +100,7 @@ impl Command for SetUser {
     }
 }
 
-/// Locks a user out, with all sessions.
+/// Disables a user and ends all of the user's sessions.
 #[derive(Clone, Debug)]
 pub struct DeleteUser(pub String);
 
@@ -115,14 +116,14 @@ impl Command for DeleteUser {
     }
 }
 
-/// Gives an enabled user another password and ends all sessions but one.
+/// Changes an enabled user's password and ends all sessions except one.
 #[derive(Clone, Debug)]
 pub struct SetPassword {
-    /// Name to sign in with.
+    /// User name.
     pub user: String,
-    /// argon2id in PHC form.
+    /// The argon2id password hash, in PHC format.
     pub password: Secret,
-    /// Token hash of the session that goes on.
+    /// Token hash of the session to keep.
     pub keep: Option<[u8; 32]>,
 }
 
@@ -136,7 +137,7 @@ impl Command for SetPassword {
         if done.rows_affected() == 0 {
             return Err(StoreError::NotFound(format!("user {}", self.user)).into());
         }
-        // No token hashes to zeros.
+        // No token hashes to all zeros, so the default keeps no session.
         let keep = self.keep.unwrap_or([0; 32]);
         sqlx::query(END_SESSIONS).bind(&self.user).bind(keep.as_slice()).execute(&mut *c).await?;
         let mut line = Touched::new(Act::Changed, "user", 0, &self.user);

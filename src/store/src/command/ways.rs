@@ -1,4 +1,4 @@
-//! Ways by which people are told: made, changed, deleted, tried.
+//! Commands that create, change, delete and test notification channels.
 
 use super::{Act, Applied, Command, Touched, messages, rotation, rules};
 use crate::alerts::{MessageKind, Way, limits, renewed, tell, way};
@@ -28,16 +28,16 @@ statements! {
 
 const MAX_MIN_INTERVAL_S: u32 = 30 * 86_400;
 
-/// A way as a person sets it up: the other one by name.
+/// A channel's editable settings, with its fallback referenced by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WaySettings {
-    /// Its row.
+    /// The stored channel.
     pub way: Way,
-    /// Name of the way that is taken when it fails; empty = none.
+    /// Name of the fallback channel, which is used when this channel fails; empty = none.
     pub otherwise: String,
 }
 
-/// Settings of ways.
+/// Settings of notification channels.
 pub static WAY: &[Setting<WaySettings>] = &[
     setting!(
         "to",
@@ -51,14 +51,14 @@ pub static WAY: &[Setting<WaySettings>] = &[
     ),
     setting!(
         "service",
-        "Service",
+        "Type",
         Typed::Choice(SERVICES),
         "The service behind the URL: auto = detect it from the URL; json = a generic webhook; jira = Jira Service Management",
         |w| if w.way.service.is_empty() { "auto".to_owned() } else { w.way.service.clone() },
         |w, typed| match typed.trim().to_lowercase().as_str() {
             "" => {}
             service if SERVICES.contains(&service) => w.way.service = service.to_owned(),
-            other => return Err(format!("{other:?} is no known service; there are {}", SERVICES.join(", "))),
+            other => return Err(format!("{other:?} is not a known channel type; the types are {}", SERVICES.join(", "))),
         }
     ),
     setting!(
@@ -79,16 +79,18 @@ pub static WAY: &[Setting<WaySettings>] = &[
     ),
     setting!(
         "otherwise",
-        "Otherwise",
+        "Fallback channel",
         ..=100,
-        "Way that messages take when they could not be delivered by this one for five minutes; empty = none",
+        "Channel that receives the notifications that this channel could not deliver within five \
+         minutes; empty = none",
         |w| w.otherwise
     ),
     setting!(
         "hours",
-        "Hours",
+        "Active hours",
         Typed::Text,
-        "When it may be used, such as 08:00-22:00. Messages of other times wait, and go as one. Empty = always",
+        "When the channel may be used, such as 08:00-22:00. Notifications outside these hours are \
+         delayed and sent as one. Empty = always",
         |w| w.way.hours.clone(),
         |w, typed| {
             let mut window = Window::default();
@@ -98,9 +100,10 @@ pub static WAY: &[Setting<WaySettings>] = &[
     ),
     setting!(
         "per_minute",
-        "Messages a minute",
+        "Notifications per minute",
         0..=1000,
-        "When there are more, the others go as one. 0 = any number. It does not apply to commands, PagerDuty, Jira and Opsgenie",
+        "Notifications above this limit are grouped into one. 0 = no limit. Does not apply to \
+         commands, PagerDuty, Jira and Opsgenie",
         |w| w.way.per_minute
     ),
     setting!(
@@ -113,9 +116,9 @@ pub static WAY: &[Setting<WaySettings>] = &[
     ),
     setting!(
         "disabled",
-        "Off",
+        "Disabled",
         Typed::Flag,
-        "Nothing is sent this way",
+        "No notifications are sent through this channel",
         |w| yes_no(w.way.disabled),
         |w, typed| w.way.disabled = flag(typed)?
     ),
@@ -146,12 +149,12 @@ async fn save_options(c: &mut MySqlConnection, id: u32, before: &Way, after: &Wa
     Ok(())
 }
 
-/// Names of ways that take turns there; empty = it is no such place.
+/// Returns the names of the members if the target is an on-call rotation, and otherwise an empty list.
 fn taking_turns(to: &str) -> Vec<String> {
     Rota::typed(to).and_then(Result::ok).map(|rota| rota.ways).unwrap_or_default()
 }
 
-/// Changes as everybody may read them: a web address is often a key.
+/// Redacts changes for the audit log, which every user may read, because a URL often contains a secret.
 pub(super) fn public(changed: Vec<Changed>) -> Vec<Changed> {
     let public = |Changed { name, values: (before, after) }| Changed {
         name,
@@ -167,18 +170,18 @@ pub(super) async fn all(c: &mut MySqlConnection) -> Result<Vec<Way>, sqlx::Error
     Ok(ways)
 }
 
-/// Among these, without letter case.
+/// Finds a channel by name, ignoring case.
 pub(super) fn named<'a>(ways: &'a [Way], name: &str) -> Result<&'a Way, StoreError> {
     let found = ways.iter().find(|way| way.name.to_lowercase() == name.trim().to_lowercase());
     found.ok_or_else(|| {
         let names: Vec<&str> = ways.iter().map(|way| way.name.as_str()).collect();
-        let there = if names.is_empty() { "there is none yet".to_owned() } else { names.join(", ") };
-        StoreError::NotFound(format!("way {name:?} to tell people; there are: {there}"))
+        let there = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        StoreError::NotFound(format!("notification channel {name:?}; existing channels: {there}"))
     })
 }
 
 impl Way {
-    /// As a person sets it up. `ways`: all.
+    /// Returns the channel's editable settings. `channels` holds all channels.
     pub fn settings(&self, ways: &[Way]) -> WaySettings {
         let otherwise = ways.iter().find(|one| one.id == self.otherwise);
         WaySettings {
@@ -188,23 +191,23 @@ impl Way {
     }
 }
 
-/// Makes a way, or changes the one of this name.
+/// Creates a channel, or updates the existing one with this name.
 #[derive(Clone, Debug)]
 pub struct PutWay {
-    /// Its name.
+    /// Channel name.
     pub name: String,
-    /// What is to become of it.
+    /// The settings to apply.
     pub wanted: Wanted,
 }
 
 impl Command for PutWay {
-    /// Its number.
+    /// The channel's ID.
     type Done = u32;
-    const DOING: &'static str = "changing a way";
+    const DOING: &'static str = "changing a notification channel";
 
     fn check(&self) -> Result<(), StoreError> {
         let is_name = line(&self.name, 100).is_ok_and(|name| !name.is_empty() && !name.contains(','));
-        let odd = || format!("{:?} is no name of a way: it has 1 to 100 characters, and no comma", self.name);
+        let odd = || format!("{:?} is not a valid channel name: use 1 to 100 characters, without commas", self.name);
         if is_name { Ok(()) } else { Err(StoreError::Invalid(odd())) }
     }
 
@@ -216,17 +219,18 @@ impl Command for PutWay {
         let zone = crate::zone::read(c).await?;
         let changed = rotation::keep_shift(&self.wanted, stands, now, &zone)
             .and_then(|wanted| change(WAY, &mut after, &wanted))
-            .map_err(|why| StoreError::Invalid(format!("way {name}: {why}")))?;
+            .map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
         if after.way.to.is_empty() {
             return Err(
-                StoreError::Invalid(format!("way {name}: it needs `to`: where should messages go?")).into()
+                StoreError::Invalid(format!("channel {name}: specify where to send notifications (`to`)")).into()
             );
         }
-        // A channel that an earlier release saved with a mistake can still be disabled, or given a fallback.
+        // Validate only a changed target, so that an invalid channel saved by an earlier release can still be
+        // disabled or given a fallback.
         let has_new_target =
             changed.iter().any(|one| ["to", "service", "secret", "expect"].contains(&one.name));
         if has_new_target {
-            validate(&after.way).map_err(|why| StoreError::Invalid(format!("way {name}: {why}")))?;
+            validate(&after.way).map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
         }
         if stands.is_none() {
             validate_channel_name(name).map_err(StoreError::Invalid)?;
@@ -241,14 +245,16 @@ impl Command for PutWay {
             ways.iter().find(|way| !members.is_empty() && taking_turns(&way.to).iter().any(is_it))
         {
             let text =
-                format!("way {name}: it takes part in the turns of {}; it cannot have turns itself", of.name);
+                format!("channel {name}: it is a member of the on-call rotation {}, so it cannot be a rotation \
+                 itself", of.name);
             return Err(StoreError::Invalid(text).into());
         }
         for one in members {
             let member = named(&ways, &one)?;
             if !taking_turns(&member.to).is_empty() || Some(member.id) == stands.map(|way| way.id) {
                 let text =
-                    format!("way {name}: {one} takes turns itself; name somebody who is told directly");
+                    format!("channel {name}: {one} is itself an on-call rotation; members must be channels \
+                     that are notified directly");
                 return Err(StoreError::Invalid(text).into());
             }
         }
@@ -263,7 +269,7 @@ impl Command for PutWay {
             }
         };
         if after.way.otherwise == id {
-            return Err(StoreError::Invalid(format!("way {name}: it cannot stand in for itself")).into());
+            return Err(StoreError::Invalid(format!("channel {name}: it cannot be its own fallback")).into());
         }
         let Way { to, service, secret, otherwise, disabled, .. } = &after.way;
         let query = sqlx::query(UPDATE_WAY).bind(to).bind(if service.is_empty() { "auto" } else { service });
@@ -283,13 +289,13 @@ impl Command for PutWay {
     }
 }
 
-/// Deletes a way that no rule takes.
+/// Deletes a channel that no rule or other channel uses.
 #[derive(Clone, Debug)]
 pub struct DeleteWay(pub String);
 
 impl Command for DeleteWay {
     type Done = ();
-    const DOING: &'static str = "deleting a way";
+    const DOING: &'static str = "deleting a notification channel";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
         let ways = all(c).await?;
@@ -301,7 +307,7 @@ impl Command for DeleteWay {
         let others = others.chain(with_turns.map(|one| one.name.clone()));
         let users: Vec<String> = users.into_iter().chain(others).collect();
         if !users.is_empty() {
-            let text = format!("way {} was not deleted: it is used by {}", way.name, users.join(", "));
+            let text = format!("channel {} was not deleted: it is used by {}", way.name, users.join(", "));
             return Err(StoreError::Taken(text).into());
         }
         sqlx::query(DROP_WAY).bind(way.id).execute(&mut *c).await?;
@@ -315,19 +321,19 @@ impl Command for DeleteWay {
     }
 }
 
-/// Sends a message by a way, or by all of them, to see whether it arrives.
+/// Sends a test notification through one channel, or through all enabled channels.
 #[derive(Clone, Debug)]
 pub struct TestWays {
-    /// Its name; empty = all.
+    /// Channel name; empty = all enabled channels.
     pub way: String,
-    /// Cluster time, Unix milliseconds: the messages are found by it.
+    /// Cluster time in Unix milliseconds, which also identifies the test notifications.
     pub now_ms: i64,
 }
 
 impl Command for TestWays {
-    /// Names of the ways.
+    /// Names of the channels.
     type Done = Vec<String>;
-    const DOING: &'static str = "sending a test message";
+    const DOING: &'static str = "sending a test notification";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<Vec<String>>, Stop> {
         let ways = all(c).await?;
@@ -337,7 +343,8 @@ impl Command for TestWays {
         };
         if chosen.is_empty() {
             let text =
-                "way to tell people; `elpis alert setup --mail ADDRESS --relay smtp://HOST:PORT` makes one";
+                "notification channel to test; create one with `elpis alert setup --email ADDRESS \
+                 --smtp-server smtp://HOST:PORT`";
             return Err(StoreError::NotFound(text.to_owned()).into());
         }
         let message = |way: &&Way| Message {

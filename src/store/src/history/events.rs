@@ -1,8 +1,9 @@
-//! Moves old events to the history database, by the rules of samples: copied, read again there, and deleted here by a later
-//! pass that finds them there as they are here.
+//! Archives old events in the same way as samples: an event is copied, read back from the history database,
+//! and deleted from the main database by a later pass that finds an identical copy.
 //!
-//! Some stay, and are there as well: those that people work on, those of a trouble that is not over, and the last change of
-//! state of each module. So what a module was at some time after the move is known without the history database.
+//! Some events also remain in the main database: those that operators are working on, those of unresolved
+//! problems, and each module's last status change. A module's status at any time after the archived period is
+//! therefore known without the history database.
 
 use super::mover::{Moved, remember};
 use super::plan::{Course, Place, Progress};
@@ -18,12 +19,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Events of a block, at most: each has texts of some thousand characters.
+/// Maximum number of events in a batch. Each may have several thousand characters of text.
 const BLOCK: u32 = 2000;
-/// Rows of one delete: it locks them for moments.
+/// Maximum number of rows in one delete, so that they are locked only briefly.
 const DELETE: usize = 500;
 
-/// Columns of `tevent e`, in the order of [`Event`].
+/// The columns of `tevent e`, in the field order of [`Event`].
 macro_rules! event_columns {
     () => {
         "e.id_event, e.utimestamp, e.id_agent, e.id_agent_module, e.id_group, e.status, e.ack_utimestamp, e.event_type, \
@@ -31,8 +32,9 @@ macro_rules! event_columns {
     };
 }
 
-/// With two answers: whether it stays in any case, and whether it says in which state a module or an agent is that is still
-/// there. By their time, so that a block costs what it holds.
+/// Selects old events with two flags: whether the event must remain in the main database, and whether it is a
+/// status change of a module or agent that still exists. Ordered by time, so that the cost of a batch is
+/// proportional to its size.
 const OLD: &str = concat!(
     "SELECT ",
     event_columns!(),
@@ -43,7 +45,7 @@ const OLD: &str = concat!(
       LEFT JOIN tagent a ON a.id_agent=e.id_agent WHERE e.utimestamp>=? AND e.utimestamp<? \
       AND (e.utimestamp>? OR e.id_event>?) ORDER BY e.utimestamp, e.id_event LIMIT ?"
 );
-/// Only as they were copied, and unless somebody has said something of them since.
+/// Deletes events only if their status is unchanged since they were copied and they have no notes.
 const GONE: &str = "DELETE e FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$[0]', \
     s TINYINT UNSIGNED PATH '$[1]', a BIGINT PATH '$[2]')) v STRAIGHT_JOIN tevent e ON e.id_event=v.id AND e.status=v.s \
     AND e.ack_utimestamp=v.a LEFT JOIN tevent_note n ON n.id_event=e.id_event WHERE n.id_note IS NULL";
@@ -64,13 +66,13 @@ const PUT: Bulk = Bulk {
     repeatable: true,
 };
 
-/// Of the main database.
+/// Returns the statements that run on the main database.
 #[cfg(feature = "testdb")]
 pub(super) fn texts() -> [String; 2] {
     [OLD, GONE].map(str::to_owned)
 }
 
-/// An event as both databases have it.
+/// An event as stored in both databases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Event {
     id: u64,
@@ -128,13 +130,14 @@ impl Event {
     }
 }
 
-/// An event of the main database.
+/// An old event in the main database.
 #[derive(Debug)]
 struct Old {
     event: Event,
-    /// People work on it, or its trouble is not over.
+    /// Whether the event must remain in the main database, because operators are working on it or its problem
+    /// is unresolved.
     stays: bool,
-    /// It says in which state its module is, or its agent.
+    /// Whether the event is a status change of its module or agent.
     is_state: bool,
 }
 
@@ -144,16 +147,19 @@ fn old(row: &MySqlRow) -> Result<Old, sqlx::Error> {
     Ok(Old { event, stays: r.take::<i64>()? != 0, is_state: r.take::<i64>()? != 0 })
 }
 
-/// An event that may leave, as it was copied: its number, how far people are with it, and since when.
+/// An event that may be deleted from the main database, as it was copied: ID, status and acknowledgement
+/// time.
 type Leaving = (u64, u8, i64);
 
-/// The last changes of state that a pass has seen, by agent and module. One may leave when a later one is found; what is left
-/// at the end stays. After an interruption all of them begin anew, and a few events stay for one pass more.
+/// The last status change that a pass has seen for each agent and module. It may be deleted once a later one
+/// is found; those left at the end of the pass remain. After an interruption the map starts empty, so a few
+/// events remain for one more pass.
 #[derive(Default)]
 struct Last(HashMap<(u32, u32), Option<Leaving>>);
 
 impl Last {
-    /// PURE: which events may leave by this one, of which `may_leave` says whether it could itself.
+    /// Records an event and returns the event that can now be deleted, if any. `may_delete` states whether
+    /// this event itself is eligible. Pure.
     fn after(&mut self, old: &Old, may_leave: bool) -> Option<Leaving> {
         let event = &old.event;
         let leaving = (may_leave && !old.stays).then_some((event.id, event.status, event.acknowledged));
@@ -164,14 +170,14 @@ impl Last {
     }
 }
 
-/// Moves events.
+/// Archives events.
 pub(super) struct Mover<'a> {
     pub(super) here: &'a Store,
     pub(super) there: &'a There<'a>,
     pub(super) history: &'a History,
     pub(super) w: &'a Writer,
     pub(super) now: i64,
-    /// The run ends at about this time.
+    /// The approximate time at which the run stops.
     pub(super) until: Instant,
 }
 
@@ -181,7 +187,7 @@ impl Mover<'_> {
         let before = progress.events.clone();
         let interrupted_at = before.pass.as_ref().map_or((0, 0), |pass| pass.event_begun);
         moved.waits = false;
-        // Readers have to know before the first row leaves.
+        // Save the progress first: readers must know about it before the first row is deleted.
         remember(self.here, self.w, progress).await?;
         progress.events.deleted += self.drop_too_old().await?;
         let mut last = Last::default();
@@ -196,7 +202,7 @@ impl Mover<'_> {
                 progress.events.end(self.now + took_s);
                 break;
             };
-            // With this, it is remembered as well that the block before is done.
+            // This save also records that the previous batch is complete.
             if let Some(pass) = &mut progress.events.pass {
                 pass.event_begun = end;
             }
@@ -215,7 +221,8 @@ impl Mover<'_> {
         Ok(())
     }
 
-    /// What the history database would delete at once goes here, whoever works on it.
+    /// Deletes events from the main database that are already past the history database's retention, even if
+    /// operators are working on them.
     async fn drop_too_old(&self) -> Result<u64, CommitError> {
         let Some(oldest) = self.there.oldest_event(self.now) else { return Ok(0) };
         let mut all = 0;
@@ -233,7 +240,7 @@ impl Mover<'_> {
         Ok(all)
     }
 
-    /// The next ones behind this place.
+    /// Reads the next batch of old events after this key.
     async fn old(&self, (at, id): Place, cut: i64) -> Result<Vec<Old>, StoreError> {
         let mut conn = self.here.acquire().await?;
         run!(conn, "reading old events", |c| {
@@ -243,7 +250,8 @@ impl Mover<'_> {
         })
     }
 
-    /// Copies what is not there yet, or not as it is here, and deletes here what has been there for long enough.
+    /// Copies the events that are missing or different in the history database, and deletes those that were
+    /// archived long enough ago from the main database.
     async fn block(
         &self,
         course: &mut Course,
@@ -280,7 +288,7 @@ impl Mover<'_> {
 
     async fn delete(&self, rows: &[Leaving]) -> Result<u64, CommitError> {
         let json = serde_json::to_string(rows).unwrap_or_default();
-        let gone: Result<u64, Stop> = fenced!(self.here, self.w, "deleting moved events", |c| {
+        let gone: Result<u64, Stop> = fenced!(self.here, self.w, "deleting archived events", |c| {
             Ok(sqlx::query(GONE).bind(&json).execute(&mut *c).await?.rows_affected())
         });
         Ok(gone?)
@@ -288,7 +296,7 @@ impl Mover<'_> {
 }
 
 impl There<'_> {
-    /// Which of these it has, and how.
+    /// Returns the history database's copies of these events.
     async fn find_events(&self, events: &[&Event]) -> Result<HashMap<Place, Event>, CommitError> {
         if events.is_empty() {
             return Ok(HashMap::new());
@@ -296,7 +304,7 @@ impl There<'_> {
         let places: Vec<Place> = events.iter().map(|event| event.place()).collect();
         let work = async {
             let mut conn = self.store.acquire().await?;
-            run!(conn, "looking for events", |c| {
+            run!(conn, "looking up archived events", |c| {
                 let query = sqlx::query(FOUND).bind(serde_json::to_string(&places).unwrap_or_default());
                 let rows = query.fetch_all(&mut *c).await?;
                 let event = |row| Event::read(&mut Reader::new(row)).map(|event| (event.place(), event));
@@ -306,7 +314,7 @@ impl There<'_> {
         work.await.map_err(|error| self.failed(&error))
     }
 
-    /// Writes them, and reads them again to see that they have arrived.
+    /// Writes events and reads them back to verify them.
     async fn put_events(&self, events: &[&Event]) -> Result<(), CommitError> {
         if events.is_empty() {
             return Ok(());
@@ -324,8 +332,8 @@ impl There<'_> {
         match events.iter().filter(|event| copied.get(&event.place()) != Some(event)).count() {
             0 => Ok(()),
             lost => Err(CommitError::NotDone(StoreError::History(format!(
-                "the history database {}:{} took {} events and has {lost} of them not, or otherwise; they stay in the main \
-                 database",
+                "the history database {}:{} accepted {} events, but {lost} of them are missing or \
+                 different when read back; they remain in the main database",
                 self.history.host,
                 self.history.port,
                 events.len()

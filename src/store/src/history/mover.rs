@@ -1,5 +1,5 @@
-//! Moves old samples to the history database, block by block. Every step may be done twice: rows have keys, and a row
-//! leaves the main database only after it was found in the other one.
+//! Archives old samples to the history database in batches. Every step is idempotent: rows have unique keys,
+//! and a row is deleted from the main database only after it was found in the history database.
 
 use super::events;
 use super::plan::{Course, Progress};
@@ -18,20 +18,21 @@ use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Modules looked at together: so many numbers, not all of which need be in use.
+/// Size of the range of module IDs that is processed together. Not all IDs in the range need be in use.
 const MODULES: u32 = 100;
-/// Rows of one delete: it locks them for moments.
+/// Maximum number of rows in one delete, so that they are locked only briefly.
 const DELETE: usize = 500;
-/// Texts of a block: they are long.
+/// Maximum number of text samples in a batch, because they are large.
 const TEXTS: u32 = 300;
 const DAY: i64 = 86_400;
 
-/// Where samples of a kind lie, in both databases.
+/// Returns the table for text or numeric samples, which has the same name in both databases.
 pub(super) fn table(texts: bool) -> &'static str {
     if texts { "tagent_data_string" } else { "tagent_data" }
 }
 
-/// Read from the key alone. A list of modules would be, too, but by old statistics the database takes it from all samples.
+/// Builds the query for the next module that has samples, which reads only the index. A query for a list of
+/// modules could too, but with stale statistics the optimizer scans all samples for it.
 fn with_data(table: &str) -> String {
     format!("SELECT MIN(id_agent_module) FROM {table} WHERE id_agent_module>?")
 }
@@ -44,7 +45,7 @@ fn old(table: &str) -> String {
     )
 }
 
-/// What a module has behind a row.
+/// Builds the query for a module's remaining old samples after a given row.
 fn rest(table: &str) -> String {
     format!(
         "SELECT id_agent_module, utimestamp, n, data FROM {table} WHERE id_agent_module=? AND utimestamp<? \
@@ -72,25 +73,26 @@ pub(super) fn keys(rows: &[Key]) -> String {
     serde_json::to_string(rows).unwrap_or_default()
 }
 
-/// What one run of the mover did.
+/// Statistics of one archiving run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moved {
-    /// Samples copied.
+    /// Number of samples copied.
     pub copied: u64,
-    /// Samples deleted from the main database.
+    /// Number of samples deleted from the main database.
     pub deleted: u64,
-    /// The same of events.
+    /// Number of events copied.
     pub events_copied: u64,
-    /// And of these.
+    /// Number of events deleted from the main database.
     pub events_deleted: u64,
-    /// The time was over before the pass.
+    /// Whether the run reached its time limit before the pass was complete.
     pub more: bool,
-    /// Samples that were copied stay for a while; nothing was to be done.
+    /// Whether there was nothing to do, because the copied samples are still within the overlap period.
     pub waits: bool,
 }
 
 impl Store {
-    /// Moves what is old enough, for about as long as `time`. `None` = there is no history database, or it is switched off.
+    /// Archives data that is old enough, for about `time_limit`. `None` = no history database is configured,
+    /// or archiving is off.
     pub async fn move_history(
         &self,
         w: &Writer,
@@ -112,7 +114,8 @@ impl Store {
         if history.is_here() {
             let there = there.insert(There::reach(&history).await?);
             if there.is_short().await? {
-                // Not at the end of a pass: that waits for room.
+                // Purge now instead of at the end of the pass, because the pass cannot finish without free
+                // space.
                 there.purge(false, now).await?;
                 there.purge(true, now).await?;
                 there.purge_events(now).await?;
@@ -148,7 +151,7 @@ pub(super) async fn remember(here: &Store, w: &Writer, progress: &Progress) -> R
     here.record_events(w, &[], &memory).await
 }
 
-/// Moves one kind of samples.
+/// Archives either numeric or text samples.
 struct Mover<'a> {
     here: &'a Store,
     there: &'a There<'a>,
@@ -156,7 +159,7 @@ struct Mover<'a> {
     w: &'a Writer,
     texts: bool,
     now: i64,
-    /// The run ends at about this time.
+    /// The approximate time at which the run stops.
     until: Instant,
 }
 
@@ -169,11 +172,11 @@ impl Mover<'_> {
         if !self.texts {
             let mut conn = self.here.acquire().await.map_err(CommitError::NotDone)?;
             let here =
-                run!(conn, "looking at months", |c| months::list(c).await).map_err(CommitError::NotDone)?;
+                run!(conn, "listing monthly partitions", |c| months::list(c).await).map_err(CommitError::NotDone)?;
             drop(conn);
             self.there.months_as(&here).await?;
         }
-        // Readers have to know before the first row leaves.
+        // Save the progress first: readers must know about it before the first row is deleted.
         self.remember(progress).await?;
         while let Some(pass) = &progress.of_kind(self.texts).pass {
             if Instant::now() >= self.until {
@@ -202,13 +205,14 @@ impl Mover<'_> {
         remember(self.here, self.w, progress).await
     }
 
-    /// After a pass: what is too old for the history database goes there, and empty months here.
+    /// Cleans up after a pass: deletes expired data from the history database, and merges empty monthly
+    /// partitions in the main database.
     async fn tidy(&self) -> Result<(), CommitError> {
         self.there.purge(self.texts, self.now).await?;
         if !self.texts {
             let oldest = self.now - i64::from(self.history.days) * DAY;
             let mut conn = self.here.acquire().await.map_err(CommitError::NotDone)?;
-            run!(conn, "joining empty months", |c| months::join_empty(c, oldest).await)
+            run!(conn, "merging empty monthly partitions", |c| months::join_empty(c, oldest).await)
                 .map_err(CommitError::NotDone)?;
         }
         Ok(())
@@ -234,7 +238,7 @@ impl Mover<'_> {
         })
     }
 
-    /// The rest of one module, behind this row.
+    /// Reads a module's remaining old samples after this row.
     async fn rest_of(&self, last: Key, cut: i64, most: u32) -> Result<Vec<Sample>, StoreError> {
         let mut conn = self.here.acquire().await?;
         run!(conn, "reading old samples", |c| {
@@ -245,7 +249,8 @@ impl Mover<'_> {
         })
     }
 
-    /// Some modules. Of the first one at least as much as there is time for.
+    /// Archives the samples of a range of modules. At least the first module is processed, as far as time
+    /// permits.
     async fn modules(
         &self,
         progress: &mut Progress,
@@ -265,7 +270,7 @@ impl Mover<'_> {
             }
         };
         if let (None, true, Some(last)) = (at, is_full(&rows), rows.last().map(|row| row.0.0)) {
-            // The last one may have more: it is for the next time, unless it is the only one.
+            // The last module may have more rows, so leave it for the next call unless it is the only one.
             let before = rows.partition_point(|row| row.0.0 < last);
             if before > 0 {
                 rows.truncate(before);
@@ -284,7 +289,7 @@ impl Mover<'_> {
             let (true, Some(last)) = (more, rows.last().map(|row| row.0)) else { break };
             if Instant::now() >= self.until {
                 if let Some(pass) = &mut progress.of_kind_mut(self.texts).pass {
-                    // What comes next was not touched by this run.
+                    // This run has not copied any of the remaining rows.
                     (pass.at, pass.begun) = (Some(last), pass.done.max(interrupted_at));
                 }
                 return Ok(());
@@ -297,8 +302,9 @@ impl Mover<'_> {
         Ok(())
     }
 
-    /// Copies what is not there yet and sees that it has arrived; deletes here what has been there for long enough, and what
-    /// would be deleted there at once.
+    /// Copies and verifies the samples that the history database does not have yet. Deletes samples from the
+    /// main database if they were archived long enough ago, or are already past the history database's
+    /// retention.
     async fn block(
         &self,
         course: &mut Course,
@@ -340,7 +346,7 @@ impl Mover<'_> {
 
     async fn delete(&self, rows: &[Key]) -> Result<u64, CommitError> {
         let json = keys(rows);
-        let gone: Result<u64, Stop> = fenced!(self.here, self.w, "deleting moved samples", |c| {
+        let gone: Result<u64, Stop> = fenced!(self.here, self.w, "deleting archived samples", |c| {
             let c: &mut MySqlConnection = c;
             let query = sqlx::query(AssertSqlSafe(needless(table(self.texts)))).bind(&json);
             Ok(query.execute(&mut *c).await?.rows_affected())

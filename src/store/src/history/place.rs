@@ -1,4 +1,4 @@
-//! A history database before it is used: what a server says of itself and of the account, and its schema.
+//! Sets up a history database: inspects the server and the account's privileges, and creates the schema.
 
 use super::{is_number, told};
 use crate::migrate::migrate_history;
@@ -8,13 +8,13 @@ use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 use std::time::Duration;
 
-/// Longest wait until the tables are made.
+/// Timeout for creating the tables.
 const MAKE: Duration = Duration::from_secs(18);
-/// Longest wait until its settings are written.
+/// Timeout for writing the history database's settings.
 const WRITE: Duration = Duration::from_secs(5);
-/// What the product does there.
+/// The privileges that Elpis needs on the history database.
 const RIGHTS: [&str; 7] = ["SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "ALTER", "DROP"];
-/// A table that every main database has.
+/// A table that exists in every main database, used to recognize one.
 const OF_MAIN: &str = "tagent_module";
 
 const ABOUT: &str = "SELECT VERSION(), @@hostname, CURRENT_USER(), COALESCE(CURRENT_ROLE(), '')";
@@ -29,31 +29,31 @@ const OWNER: &str = "SELECT value FROM tconfig WHERE token='cluster'";
 const TAKE_OVER: &str = "UPDATE tconfig SET value=? WHERE token='cluster'";
 const ID: &str = "SELECT value FROM tconfig WHERE token='history_id'";
 
-/// What a look at a history database found. Nothing was changed there.
+/// The result of a read-only inspection of a history database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct HistoryLook {
-    /// The server answers this account.
+    /// Whether the account can connect to the server.
     pub reachable: bool,
-    /// Version of the server.
+    /// The server's version.
     pub server: String,
-    /// Name that its machine gives itself.
+    /// The host name that the server reports.
     pub host: String,
-    /// It has its tables already.
+    /// Whether the tables already exist.
     pub prepared: bool,
-    /// Days that it keeps samples.
+    /// The retention periods.
     pub keeps: HistoryKeep,
-    /// Rights that the account lacks.
+    /// Privileges that the account lacks.
     pub lacks: Vec<String>,
-    /// What its administrator has to run there.
+    /// SQL statements that the database administrator must run.
     pub statements: Vec<String>,
-    /// Why it cannot be used; empty = it can.
+    /// Why the database cannot be used; empty = it can be used.
     pub problem: String,
 }
 
-/// Looks at the server, the account and what the database holds, for at most so long.
+/// Inspects the server, the account and the database's content, for at most `limit`.
 pub async fn look_at_history(history: &History, limit: Duration) -> HistoryLook {
     let mut look = HistoryLook::default();
-    let late = StoreError::Timeout { seconds: limit.as_secs(), doing: "looking at it" };
+    let late = StoreError::Timeout { seconds: limit.as_secs(), doing: "inspecting the history database" };
     let done = tokio::time::timeout(limit, fill(history, &mut look)).await.unwrap_or(Err(late));
     if let Err(error) = done {
         look.problem = told(history, &error).to_string();
@@ -63,7 +63,7 @@ pub async fn look_at_history(history: &History, limit: Duration) -> HistoryLook 
 
 async fn fill(history: &History, look: &mut HistoryLook) -> Result<(), StoreError> {
     let endpoint = history.endpoint();
-    // Without the database's name: it may not be there yet.
+    // Connect without a database name, because the database may not exist yet.
     let (server, name) = endpoint.server_options()?;
     let mut conn = connect(server).await?;
     look.reachable = true;
@@ -87,7 +87,8 @@ async fn fill(history: &History, look: &mut HistoryLook) -> Result<(), StoreErro
         ];
         look.lacks = lacks.iter().map(|right| (*right).to_owned()).collect();
         look.problem = format!(
-            "the account {} lacks rights on the database {name}: {}; run the statements there as its administrator",
+            "the account {} lacks privileges on the database {name}: {}; run the statements on that \
+             server as its administrator",
             history.user,
             lacks.join(", ")
         );
@@ -98,20 +99,21 @@ async fn fill(history: &History, look: &mut HistoryLook) -> Result<(), StoreErro
             return Err(error.into());
         }
         look.problem =
-            format!("its server {} is too old; it has to be MariaDB 10.6, MySQL 8.0 or newer", look.server);
+            format!("the server version {} is too old; MariaDB 10.6, MySQL 8.0 or newer is required", look.server);
         return Ok(());
     }
     let tables: Vec<String> = sqlx::query_scalar(TABLES).bind(&name).fetch_all(&mut conn).await?;
     look.prepared = tables.iter().any(|table| table == "_sqlx_migrations");
     if tables.iter().any(|table| table == OF_MAIN) || (!look.prepared && !tables.is_empty()) {
         look.problem =
-            format!("the database {name} holds other tables; name one that is empty or not there yet");
+            format!("the database {name} contains other tables; specify a database that is empty or does not \
+             exist yet");
     }
     if look.prepared && look.problem.is_empty() {
         let sql = format!(
             "SELECT token, value FROM `{name}`.tconfig WHERE token IN ('days_purge', 'string_purge', 'event_purge')"
         );
-        // The name holds letters, digits, _ and - only.
+        // The name contains only letters, digits, `_` and `-`.
         let rows: Vec<(String, String)> = sqlx::query_as(AssertSqlSafe(sql)).fetch_all(&mut conn).await?;
         let days = |token: &str| {
             let value = rows.iter().find(|row| row.0 == token).and_then(|row| row.1.trim().parse().ok());
@@ -127,7 +129,7 @@ async fn fill(history: &History, look: &mut HistoryLook) -> Result<(), StoreErro
     Ok(())
 }
 
-/// Says there how long samples are kept. Its tables have to be there.
+/// Stores the retention periods in the history database. Its tables must exist.
 pub async fn keep_in_history(history: &History, keep: HistoryKeep) -> Result<(), StoreError> {
     let write = async {
         let mut conn = connect(history.endpoint().options()?).await?;
@@ -136,7 +138,7 @@ pub async fn keep_in_history(history: &History, keep: HistoryKeep) -> Result<(),
         let _ = conn.close().await;
         Ok(())
     };
-    let late = StoreError::Timeout { seconds: WRITE.as_secs(), doing: "saying how long it keeps samples" };
+    let late = StoreError::Timeout { seconds: WRITE.as_secs(), doing: "setting the history retention" };
     let done = tokio::time::timeout(WRITE, write).await.unwrap_or(Err(late));
     done.map_err(|error: StoreError| told(history, &error))
 }
@@ -145,7 +147,7 @@ async fn connect(options: MySqlConnectOptions) -> Result<MySqlConnection, StoreE
     Ok(options.connect().await?)
 }
 
-/// `user@host` as SQL writes an account.
+/// Formats `user@host` as the SQL account name `'user'@'host'`.
 fn quoted(account: &str) -> String {
     match account.rsplit_once('@') {
         Some((user, host)) => format!("'{user}'@'{host}'"),
@@ -153,7 +155,8 @@ fn quoted(account: &str) -> String {
     }
 }
 
-/// Makes its tables, or brings them up to date, and says which history database it is. It was looked at before.
+/// Creates or migrates the history database's tables, and returns its ID. The caller has already inspected
+/// the database.
 pub async fn make_history(history: &History) -> Result<String, StoreError> {
     let make = async {
         let endpoint = history.endpoint();
@@ -163,13 +166,13 @@ pub async fn make_history(history: &History) -> Result<String, StoreError> {
         let _ = conn.close().await;
         Ok(id)
     };
-    let late = StoreError::Timeout { seconds: MAKE.as_secs(), doing: "making its tables" };
+    let late = StoreError::Timeout { seconds: MAKE.as_secs(), doing: "creating the history tables" };
     let made = tokio::time::timeout(MAKE, make).await.unwrap_or(Err(late));
     made.map_err(|error: StoreError| told(history, &error))
 }
 
-/// Says there whose samples it holds: modules of two clusters have the same numbers. One of another cluster is refused,
-/// unless this one takes it over. Its tables have to be there.
+/// Records which cluster owns the history database, because module IDs of different clusters overlap. Fails
+/// if another cluster owns it, unless `take_over` is set. The tables must exist.
 pub async fn claim_history(history: &History, cluster: &str, take_over: bool) -> Result<(), StoreError> {
     let claim = async {
         let mut conn = connect(history.endpoint().options()?).await?;
@@ -181,13 +184,14 @@ pub async fn claim_history(history: &History, cluster: &str, take_over: bool) ->
         let _ = conn.close().await;
         Ok(owner == cluster || take_over)
     };
-    let late = StoreError::Timeout { seconds: WRITE.as_secs(), doing: "asking whose it is" };
+    let late = StoreError::Timeout { seconds: WRITE.as_secs(), doing: "checking which cluster owns the history database" };
     let claimed = tokio::time::timeout(WRITE, claim).await.unwrap_or(Err(late));
     match claimed.map_err(|error: StoreError| told(history, &error))? {
         true => Ok(()),
         false => Err(StoreError::Taken(format!(
-            "the database {} on {}:{} holds samples of another cluster, whose modules have the same numbers; name an empty \
-             one, or, if this cluster takes the place of that one, say so (--take-over)",
+            "the database {} on {}:{} contains samples of another cluster, whose module IDs overlap \
+             with this cluster's; specify an empty database, or use --take-over if this cluster \
+             replaces the other one",
             history.name, history.host, history.port
         ))),
     }

@@ -1,74 +1,76 @@
-//! How far the move of old samples and events is, and what comes next. PURE; times are Unix seconds.
+//! Archiving progress for samples and events, and the decision what to do next. Pure; times are Unix seconds.
 //!
-//! A *pass* goes through all modules once, or through all events. It copies what is older than its *cut* and not there yet,
-//! and deletes from the main database what an earlier pass had copied. What comes late is found by the next pass like
-//! anything else.
+//! A *pass* goes through all modules, or all events, once. It copies the rows that are older than its
+//! *cutoff* and not archived yet, and deletes from the main database the rows that an earlier pass copied.
+//! Late data is found by the next pass like any other.
 
 use serde::{Deserialize, Serialize};
 
 const DAY: i64 = 86_400;
 const HOUR: i64 = 3600;
 
-/// Time and number of an event: events move in this order.
+/// An event's time and ID. Events are archived in this order.
 pub(super) type Place = (i64, u64);
 
-/// How far the move is. Stored as JSON: fields are added, never changed.
+/// Archiving progress. Stored as JSON, so fields may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
-    /// The history database that this is about.
+    /// ID of the history database that this progress refers to.
     pub id: String,
-    /// Of numbers.
+    /// Progress of numeric samples.
     pub numbers: Course,
-    /// Of texts.
+    /// Progress of text samples.
     pub texts: Course,
-    /// Of events.
+    /// Progress of events.
     pub events: Course,
 }
 
-/// How far one kind of samples is, or events are.
+/// Archiving progress of one kind of data: numeric samples, text samples or events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Course {
-    /// A whole pass has copied everything older than this.
+    /// A complete pass has copied everything older than this time.
     pub copied: i64,
-    /// Older samples may have left the main database: readers ask both.
+    /// Data older than this time may have been deleted from the main database, so readers query both
+    /// databases.
     pub moved: i64,
-    /// The pass under way.
+    /// The pass in progress.
     pub pass: Option<Pass>,
-    /// When the last one ended; 0 = none has.
+    /// When the last pass ended; 0 = none has ended yet.
     pub ended: i64,
-    /// Rows copied so far.
+    /// Number of rows copied so far.
     pub rows: u64,
-    /// Rows deleted from the main database so far.
+    /// Number of rows deleted from the main database so far.
     pub deleted: u64,
 }
 
-/// A pass under way.
+/// A pass in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pass {
-    /// It copies what is older.
+    /// The pass copies data older than this time.
     pub cut: i64,
-    /// Modules up to this one are done.
+    /// Modules up to this ID are complete.
     pub done: u32,
-    /// Of modules up to this one it may have copied something just now.
+    /// The pass may have just copied samples of modules up to this ID.
     pub begun: u32,
-    /// Module, time and ordinal of the sample where a run ended within a module; the rest of that comes next.
+    /// Module, time and ordinal of the sample at which a run stopped within a module. The next run continues
+    /// after it.
     pub at: Option<(u32, i64, u16)>,
-    /// Events up to this one are done: its time and number.
+    /// Events up to this time and ID are complete.
     pub event_done: (i64, u64),
-    /// Of events up to this one it may have copied something just now.
+    /// The pass may have just copied events up to this time and ID.
     pub event_begun: (i64, u64),
 }
 
 impl Progress {
-    /// Of this history database: another one has nothing yet.
+    /// Returns the progress for this history database. Progress that refers to another database is discarded.
     pub(super) fn of(self, id: &str) -> Progress {
         if self.id == id { self } else { Progress { id: id.to_owned(), ..Progress::default() } }
     }
 
-    /// Of numbers, or of texts.
+    /// Returns the progress of text or numeric samples.
     pub fn of_kind(&self, texts: bool) -> &Course {
         if texts { &self.texts } else { &self.numbers }
     }
@@ -79,14 +81,15 @@ impl Progress {
 }
 
 impl Course {
-    /// The next pass begins, or the one under way goes on; `None` = the last one ended not long enough ago.
+    /// Starts the next pass, or continues the one in progress. `None` = the overlap since the last pass has
+    /// not elapsed yet.
     pub(super) fn go_on(&self, now: i64, days: u32, overlap_h: u32) -> Option<Course> {
         let known = self.clone();
         if known.pass.is_some() {
             return Some(known);
         }
         let due = known.ended + i64::from(overlap_h) * HOUR;
-        // By a clock that was wrong it would never be due.
+        // Ignore an end time in the future: it came from a wrong clock, and the next pass would never be due.
         if known.ended != 0 && now < due && known.ended <= now {
             return None;
         }
@@ -98,7 +101,7 @@ impl Course {
         })
     }
 
-    /// The pass has seen all of them.
+    /// Completes the pass after it has processed all rows.
     pub(super) fn end(&mut self, now: i64) {
         if let Some(pass) = self.pass.take() {
             self.copied = self.copied.max(pass.cut);
@@ -106,8 +109,9 @@ impl Course {
         }
     }
 
-    /// Whether something that was there already may leave the main database. `place`: its module, or that of an event. Not where
-    /// this pass may have copied it before it was interrupted: then it has not been there for long.
+    /// Returns whether a row that is already archived may be deleted from the main database. `position` is a
+    /// sample's module ID or an event's key. Rows that this pass may have copied before it was interrupted
+    /// are excluded, because their overlap has not elapsed.
     pub(super) fn may_leave<P: PartialOrd + Copy>(
         &self,
         interrupted_at: P,
@@ -129,15 +133,15 @@ mod tests {
         let first = Course::default().go_on(NOW, 30, 24).unwrap();
         let cut = NOW - 30 * DAY;
         assert_eq!((first.moved, first.copied, first.pass.as_ref().unwrap().cut), (0, 0, cut));
-        assert!(!first.may_leave(0, 1, cut - 1), "nothing was copied before");
-        assert_eq!(first.go_on(NOW + 9999, 30, 24), Some(first.clone()), "it goes on with the same cut");
+        assert!(!first.may_leave(0, 1, cut - 1), "nothing was copied earlier");
+        assert_eq!(first.go_on(NOW + 9999, 30, 24), Some(first.clone()), "the pass continues with the same cutoff");
 
         let mut ended = first;
         ended.end(NOW + 100);
         assert_eq!((ended.copied, ended.moved, ended.ended, &ended.pass), (cut, 0, NOW + 100, &None));
-        assert_eq!(ended.go_on(NOW + 100 + DAY - 1, 30, 24), None, "it has to stand for a day");
+        assert_eq!(ended.go_on(NOW + 100 + DAY - 1, 30, 24), None, "the overlap of one day must elapse");
         let second = ended.go_on(NOW + 100 + DAY, 30, 24).unwrap();
-        assert_eq!(second.moved, cut, "readers know before anything leaves");
+        assert_eq!(second.moved, cut, "readers know before any row is deleted");
         assert!(second.may_leave(0, 1, cut - 1) && !second.may_leave(0, 1, cut));
         assert!(!second.may_leave(5, 5, 0) && second.may_leave(5, 6, 0));
     }
@@ -145,8 +149,8 @@ mod tests {
     #[test]
     fn odd_clocks_and_other_databases_begin_anew() {
         let stands = Course { copied: 9, moved: 9, ended: NOW + DAY, ..Course::default() };
-        assert!(stands.go_on(NOW, 30, 24).is_some(), "it ended in the future");
-        // More days than before: what was copied stays known.
+        assert!(stands.go_on(NOW, 30, 24).is_some(), "the last pass ended in the future");
+        // Raising the number of days must not reset the copied watermark.
         let mut longer = stands.go_on(NOW, 36_500, 24).unwrap();
         longer.end(NOW);
         assert_eq!(longer.copied, 9);

@@ -1,7 +1,8 @@
-//! The history database for those who read samples and events: how far the move is, and a way there that does not hold anybody up.
+//! Read access to the history database for samples and events: the archiving progress, and connections with
+//! short timeouts so that readers are not blocked.
 //!
-//! Readers ask the main database first. A row that is not there any more was in the history database long before, so what is
-//! asked there afterwards completes it.
+//! Readers query the main database first. A row that has been deleted there was archived long before, so a
+//! subsequent query to the history database completes the result.
 
 use super::plan::{Course, Progress};
 use super::told;
@@ -14,15 +15,17 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// Longest wait for a connection there.
+/// Timeout for connecting to the history database.
 const CONNECT: Duration = Duration::from_secs(2);
-/// Longest wait for the next rows of an answer.
+/// Timeout for the next rows of a result.
 pub(crate) const ANSWER: Duration = Duration::from_secs(3);
-/// Longest wait for a whole answer: well below the limit of the main database, which is read at the same time.
+/// Timeout for a whole result. It is well below the timeout of the main database, which is read at the same
+/// time.
 pub(crate) const TOTAL: Duration = Duration::from_secs(6);
-/// It is not asked again for so long after it did not answer.
+/// How long the history database is skipped after it failed to respond.
 const PAUSE: Duration = Duration::from_secs(10);
-/// Settings are read again after so long. Nothing leaves the main database in the first hour of a history database.
+/// How long the settings are cached. This is safe because nothing is deleted from the main database in the
+/// first hour after a history database is set up.
 const KNOWN: Duration = Duration::from_secs(10);
 const CONNECTIONS: u16 = 4;
 
@@ -31,15 +34,16 @@ statements! {
     HOST = "SELECT @@hostname";
 }
 
-/// `old!(store, &seam, |c| work)`: asks the history database, for a few seconds. `None` = it cannot be reached.
+/// `query_history!(store, &boundary, |c| work)` queries the history database with a timeout of a few seconds.
+/// `None` = it is unreachable.
 macro_rules! old {
     ($store:expr, $seam:expr, |$c:ident| $body:expr) => {
         match $store.old_side($seam).await {
             None => None,
             Some(mut conn) => {
-                let ask = async { crate::pool::run!(conn, "reading old samples", |$c| $body) };
+                let ask = async { crate::pool::run!(conn, "reading archived samples", |$c| $body) };
                 let seconds = crate::history::ANSWER.as_secs();
-                let late = crate::StoreError::Timeout { seconds, doing: "reading old samples" };
+                let late = crate::StoreError::Timeout { seconds, doing: "reading archived samples" };
                 match tokio::time::timeout(crate::history::ANSWER, ask).await.unwrap_or(Err(late)) {
                     Ok(found) => Some(found),
                     Err(error) => {
@@ -53,12 +57,13 @@ macro_rules! old {
 }
 pub(crate) use old;
 
-/// What a process knows of the history database.
+/// A process's cached settings and connections for the history database.
 pub(crate) struct Side {
     settings: Mutex<Option<(Instant, History)>>,
-    /// Held while somebody connects: the others wait for the same answer.
+    /// Locked while a task connects, so that other tasks wait for the same attempt.
     way: Mutex<Way>,
-    /// One for each connection: who waits for one knows that others read, not that the server is away.
+    /// One permit for each connection. Waiting for a permit means that other readers are busy, not that the
+    /// server is unreachable.
     places: Arc<Semaphore>,
 }
 
@@ -72,23 +77,24 @@ impl Default for Side {
 #[derive(Default)]
 struct Way {
     store: Option<(History, Store)>,
-    /// It did not answer: until then, nobody waits for it.
+    /// After a failure, readers skip the history database until this time.
     away_until: Option<Instant>,
 }
 
-/// Where old samples lie at this moment.
+/// The current boundary between the main database and the history database.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Seam {
-    /// Older ones may be in the history database alone; 0 = there are none.
+    /// Data older than this time may exist only in the history database; 0 = there is no such data.
     pub(crate) moved: i64,
     history: Option<History>,
 }
 
 impl Store {
-    /// How far the move to this history database is. Nothing moved while a program is older than it.
+    /// Returns the archiving progress for this history database. It is empty if the schema predates
+    /// archiving.
     pub async fn history_progress(&self, history: &History) -> Result<Progress, StoreError> {
         let mut conn = self.acquire().await?;
-        let memory: Option<String> = run!(conn, "asking how far the history database is", |c| {
+        let memory: Option<String> = run!(conn, "reading the archiving progress", |c| {
             match sqlx::query_scalar(HOW_FAR).fetch_optional(&mut *c).await {
                 Err(error) if is_older(&error) => Ok(None),
                 memory => Ok(memory?),
@@ -96,7 +102,7 @@ impl Store {
         })?;
         let read = |memory: String| {
             serde_json::from_str(&memory).unwrap_or_else(|error| {
-                tracing::warn!(%error, "how far the history database is cannot be read; old samples and events are not shown");
+                tracing::warn!(%error, "cannot parse the archiving progress; archived samples and events are not shown");
                 Progress::default()
             })
         };
@@ -104,20 +110,20 @@ impl Store {
         Ok(if progress.id == history.id { progress } else { Progress::default() })
     }
 
-    /// Name that the machine of the main database gives itself.
+    /// Returns the host name that the main database's server reports.
     pub async fn host_name(&self) -> Result<String, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "asking for the server's name", |c| Ok(sqlx::query_scalar(HOST)
+        run!(conn, "reading the server's host name", |c| Ok(sqlx::query_scalar(HOST)
             .fetch_one(&mut *c)
             .await?))
     }
 
-    /// Where old numbers, or texts, lie.
+    /// Returns the archive boundary for text or numeric samples.
     pub(crate) async fn seam(&self, texts: bool) -> Result<Seam, StoreError> {
         self.seam_of(|progress| progress.of_kind(texts), |history| !texts || history.text_days > 0).await
     }
 
-    /// Where old events lie.
+    /// Returns the archive boundary for events.
     pub(crate) async fn seam_of_events(&self) -> Result<Seam, StoreError> {
         self.seam_of(|progress| &progress.events, |history| history.event_days > 0).await
     }
@@ -143,22 +149,24 @@ impl Store {
         }
         let progress = self.history_progress(&history).await?;
         let course = course(&progress);
-        // Once no more moves, the main database deletes by its own days what is in both.
+        // Once archiving has stopped, the main database's retention deletes rows that exist in both
+        // databases.
         let moves = history.enabled && moves(&history);
         let moved = if moves { course.moved } else { course.moved.max(course.copied) };
         Ok(Seam { moved, history: Some(history) })
     }
 
-    /// A connection to the history database; `None` = it cannot be reached, or too many read there.
+    /// Returns a connection to the history database; `None` = it is unreachable or has too many concurrent
+    /// readers.
     pub(crate) async fn old_side(&self, seam: &Seam) -> Option<Conn> {
         let history = seam.history.as_ref()?;
         let store = self.way_there(history).await?;
         let places = self.0.history.places.clone();
         let Ok(Ok(place)) = timeout(CONNECT, places.acquire_owned()).await else {
-            tracing::info!("too many read the history database at once; some are not shown");
+            tracing::info!("too many concurrent reads of the history database; some archived data is not shown");
             return None;
         };
-        let late = StoreError::Timeout { seconds: CONNECT.as_secs(), doing: "reading old samples" };
+        let late = StoreError::Timeout { seconds: CONNECT.as_secs(), doing: "reading archived samples" };
         match timeout(CONNECT, store.acquire()).await.unwrap_or(Err(late)) {
             Ok(mut conn) => {
                 conn.place = Some(place);
@@ -171,7 +179,8 @@ impl Store {
         }
     }
 
-    /// Its connections, made by the first who asks; `None` = it did not answer just now.
+    /// Returns the history database's connection pool, which the first caller creates; `None` = the database
+    /// recently failed to respond.
     async fn way_there(&self, history: &History) -> Option<Store> {
         let mut held = self.0.history.way.lock().await;
         if held.away_until.is_some_and(|until| Instant::now() < until) {
@@ -184,24 +193,24 @@ impl Store {
         }
         let endpoint = history.endpoint();
         let reach = Box::pin(Store::connect(&endpoint, CONNECTIONS.into(), Arc::new(|| Some(1))));
-        let late = StoreError::Timeout { seconds: CONNECT.as_secs(), doing: "reading old samples" };
+        let late = StoreError::Timeout { seconds: CONNECT.as_secs(), doing: "reading archived samples" };
         match timeout(CONNECT, reach).await.unwrap_or(Err(late)) {
             Ok(store) => {
                 (held.store, held.away_until) = (Some((history.clone(), store.clone())), None);
                 Some(store)
             }
             Err(error) => {
-                tracing::warn!(error = %told(history, &error), "old samples and events are not shown");
+                tracing::warn!(error = %told(history, &error), "archived samples and events are not shown");
                 (held.store, held.away_until) = (None, Some(Instant::now() + PAUSE));
                 None
             }
         }
     }
 
-    /// It stopped answering in the middle: nobody waits for it for a while.
+    /// Marks the history database as unreachable after a failed read, so that readers skip it for a while.
     pub(crate) async fn old_side_is_away(&self, seam: &Seam, error: &StoreError) {
         if let Some(history) = &seam.history {
-            tracing::warn!(error = %told(history, error), "old samples and events are not shown");
+            tracing::warn!(error = %told(history, error), "archived samples and events are not shown");
         }
         let mut held = self.0.history.way.lock().await;
         (held.store, held.away_until) = (None, Some(Instant::now() + PAUSE));

@@ -1,4 +1,4 @@
-//! The history database as the mover writes it.
+//! The archiver's write access to the history database.
 
 use super::mover::{Key, Sample, keys, sample, table};
 use super::told;
@@ -13,13 +13,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 const DAY: i64 = 86_400;
-/// Texts or events of one delete, and deletes after one pass.
+/// Number of text samples or events in one delete. `MAX_PURGE_ROUNDS` limits the deletes after one pass.
 const BLOCK: u32 = 1000;
 const ROUNDS: u32 = 500;
 
 const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token IN ('history_id', 'cluster', 'days_purge', \
     'string_purge', 'event_purge')";
-/// The node that leads it writes that there.
+/// Reads the low disk space flag, which the node with the history database's primary writes.
 const IS_SHORT: &str = "SELECT COUNT(*) FROM tconfig WHERE token='disk_is_short' AND value='1'";
 const NUMBERS: Bulk = Bulk {
     head: "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES ",
@@ -30,7 +30,8 @@ const NUMBERS: Bulk = Bulk {
 const TEXTS: Bulk =
     Bulk { head: "INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) VALUES ", ..NUMBERS };
 
-/// With these keys, or all of their seconds.
+/// Builds the query for the samples with the given keys or, without `same_n`, for all samples in the same
+/// seconds.
 fn found(table: &str, same_n: bool) -> String {
     let n = if same_n { " AND d.n=v.n" } else { "" };
     format!(
@@ -40,8 +41,9 @@ fn found(table: &str, same_n: bool) -> String {
     )
 }
 
-/// PURE: late samples whose keys others have there. Gives those that are there under another ordinal, and the rest with the
-/// next free ones.
+/// Handles late samples whose keys are already used by other samples in the history database. Returns the
+/// keys of those that are already archived under another ordinal, and the rest with the next free ordinals.
+/// Pure.
 fn behind(rows: &[&Sample], there: &[Sample]) -> (Vec<Key>, Vec<Sample>) {
     let mut seconds: HashMap<(u32, i64), (u16, Vec<&Value>)> = HashMap::new();
     for ((module, at, n), value) in there {
@@ -62,13 +64,13 @@ fn behind(rows: &[&Sample], there: &[Sample]) -> (Vec<Key>, Vec<Sample>) {
     (found, new)
 }
 
-/// A way to the history database. What goes wrong there is said of it.
+/// A connection to the history database. Its errors name the history database as their source.
 pub(super) struct There<'a> {
     pub(super) store: Store,
     pub(super) history: &'a History,
-    /// Days that it keeps numbers and texts; 0 = for ever.
+    /// Retention of numeric and text samples, in days; 0 = forever.
     keeps: [i64; 2],
-    /// And events.
+    /// Retention of events, in days; 0 = forever.
     keeps_events: i64,
 }
 
@@ -77,7 +79,7 @@ impl<'a> There<'a> {
         let failed = |error| CommitError::NotDone(told(history, &error));
         let store = Store::connect(&history.endpoint(), 1, Arc::new(|| Some(1))).await.map_err(failed)?;
         let mut conn = store.acquire().await.map_err(failed)?;
-        let rows: Vec<(String, String)> = run!(conn, "asking which one it is", |c| {
+        let rows: Vec<(String, String)> = run!(conn, "identifying the history database", |c| {
             Ok(sqlx::query_as(SETTINGS).fetch_all(&mut *c).await?)
         })
         .map_err(failed)?;
@@ -85,14 +87,16 @@ impl<'a> There<'a> {
         let value = |token: &str| rows.iter().find(|row| row.0 == token).map_or("", |row| row.1.trim());
         if value("history_id") != history.id {
             return Err(CommitError::NotDone(StoreError::History(format!(
-                "the database {} on {}:{} is another one than was set up; name it again with `elpis history set`",
+                "the database {} on {}:{} is not the one that was set up; configure it again with \
+                 `elpis history set`",
                 history.name, history.host, history.port
             ))));
         }
         if value("cluster") != history.cluster {
             return Err(CommitError::NotDone(StoreError::History(format!(
-                "the database {} on {}:{} belongs to another cluster; name another one with `elpis history set --url`, or, \
-                 if this cluster is to go on there, add --take-over",
+                "the database {} on {}:{} belongs to another cluster; specify another database with \
+                 `elpis history set --url`, or add --take-over if this cluster should continue to use \
+                 it",
                 history.name, history.host, history.port
             ))));
         }
@@ -100,33 +104,35 @@ impl<'a> There<'a> {
             .map(|token| value(token).parse::<u32>().unwrap_or(0));
         HistoryKeep { keep, text_keep, event_keep }.suits(history).map_err(|why| {
             let why =
-                format!("the history database would lose what moves there: {why} (`elpis history set`)");
+                format!("the history database would lose archived data: {why} (`elpis history set`)");
             CommitError::NotDone(StoreError::History(why))
         })?;
         Ok(There { store, history, keeps: [keep, text_keep].map(i64::from), keeps_events: event_keep.into() })
     }
 
-    /// Whether its disk is nearly full, where the nodes run it. It takes nothing more then, but deletes.
+    /// Returns whether the disk is nearly full, for a history database that runs on the nodes. It then
+    /// accepts deletes but no new data.
     pub(super) async fn is_short(&self) -> Result<bool, CommitError> {
         if !self.history.is_here() {
             return Ok(false);
         }
         let work = async {
             let mut conn = self.store.acquire().await?;
-            run!(conn, "asking for room", |c| {
+            run!(conn, "checking free disk space", |c| {
                 Ok(sqlx::query_scalar::<_, i64>(IS_SHORT).fetch_one(&mut *c).await?)
             })
         };
         work.await.map(|found| found > 0).map_err(|error| self.failed(&error))
     }
 
-    /// Before something is written.
+    /// Fails if the disk is nearly full. Called before each write.
     pub(super) async fn has_room(&self) -> Result<(), CommitError> {
         match self.is_short().await? {
             false => Ok(()),
             true => Err(CommitError::NotDone(StoreError::History(
-                "the history database of the nodes takes no more samples now: its disk is nearly full; make room, or keep them \
-                 there for fewer days (`elpis history set --keep DAYS`), and they move"
+                "the history database on the nodes is not accepting samples because its disk is nearly \
+                 full; archiving resumes when you free up space or shorten the retention (`elpis \
+                 history set --retention DAYS`)"
                     .to_owned(),
             ))),
         }
@@ -136,7 +142,7 @@ impl<'a> There<'a> {
         CommitError::NotDone(told(self.history, error))
     }
 
-    /// Which of these it has.
+    /// Returns the archived values for these keys.
     pub(super) async fn find(&self, texts: bool, rows: &[Key]) -> Result<HashMap<Key, Value>, CommitError> {
         Ok(self.read(texts, rows, true).await?.into_iter().collect())
     }
@@ -147,7 +153,7 @@ impl<'a> There<'a> {
         }
         let work = async {
             let mut conn = self.store.acquire().await?;
-            run!(conn, "looking for samples", |c| {
+            run!(conn, "looking up archived samples", |c| {
                 let query = sqlx::query(AssertSqlSafe(found(table(texts), same_n))).bind(keys(rows));
                 let rows = query.fetch_all(&mut *c).await?;
                 Ok(rows.iter().map(|row| sample(row, texts)).collect::<Result<_, _>>()?)
@@ -156,7 +162,8 @@ impl<'a> There<'a> {
         work.await.map_err(|error| self.failed(&error))
     }
 
-    /// Late samples whose keys others have there: which are there nevertheless, and where the rest goes.
+    /// Handles late samples whose keys are already in use. Returns the keys of those that are already
+    /// archived, and the rest with new keys.
     pub(super) async fn behind(
         &self,
         texts: bool,
@@ -166,7 +173,7 @@ impl<'a> There<'a> {
         Ok(behind(rows, &there))
     }
 
-    /// Writes them, and reads them again to see that they have arrived. Their keys were free.
+    /// Writes samples and reads them back to verify them. Their keys must be unused.
     pub(super) async fn add(&self, texts: bool, rows: &[&Sample]) -> Result<(), CommitError> {
         if rows.is_empty() {
             return Ok(());
@@ -197,14 +204,14 @@ impl<'a> There<'a> {
         let lost = rows.iter().filter(|row| copied.get(&row.0) != Some(&row.1));
         let lost: Vec<Key> = lost.map(|row| row.0).collect();
         if !lost.is_empty() {
-            // Another value would pass for a sample of its own.
+            // Remove the bad copies, because a different value would later be mistaken for a separate sample.
             self.take_back(texts, &lost).await?;
         }
         match lost.len() {
             0 => Ok(()),
             lost => Err(CommitError::NotDone(StoreError::History(format!(
-                "the history database {}:{} took {} samples and has {lost} of them not, or with other values; they stay in \
-                 the main database",
+                "the history database {}:{} accepted {} samples, but {lost} of them are missing or \
+                 have other values when read back; they remain in the main database",
                 self.history.host,
                 self.history.port,
                 rows.len()
@@ -215,7 +222,7 @@ impl<'a> There<'a> {
     async fn take_back(&self, texts: bool, rows: &[Key]) -> Result<(), CommitError> {
         let work = async {
             let mut conn = self.store.acquire().await?;
-            run!(conn, "taking samples back", |c| {
+            run!(conn, "removing samples that failed verification", |c| {
                 let query = sqlx::query(AssertSqlSafe(needless(table(texts)))).bind(keys(rows));
                 Ok(query.execute(&mut *c).await.map(|_| ())?)
             })
@@ -223,7 +230,8 @@ impl<'a> There<'a> {
         work.await.map_err(|error| self.failed(&error))
     }
 
-    /// What is older is deleted there after the pass: numbers by whole months.
+    /// Returns the retention cutoff: older samples are deleted from the history database after the pass,
+    /// numeric samples in whole months.
     pub(super) fn oldest(&self, texts: bool, now: i64) -> i64 {
         match (self.keeps[usize::from(texts)], texts) {
             (0, _) => 0,
@@ -232,21 +240,22 @@ impl<'a> There<'a> {
         }
     }
 
-    /// The same of events; `None` = none is.
+    /// Returns the retention cutoff for events; `None` = events are kept forever.
     pub(super) fn oldest_event(&self, now: i64) -> Option<i64> {
         (self.keeps_events > 0).then(|| now - self.keeps_events * DAY)
     }
 
-    /// Each row finds its month there, as it has one here.
+    /// Creates the main database's monthly partitions in the history database, so that every row has a
+    /// partition there.
     pub(super) async fn months_as(&self, here: &[(String, i64)]) -> Result<(), CommitError> {
         let work = async {
             let mut conn = self.store.acquire().await?;
-            run!(conn, "making months", |c| months::as_in(c, here).await)
+            run!(conn, "creating monthly partitions", |c| months::as_in(c, here).await)
         };
         work.await.map_err(|error| self.failed(&error))
     }
 
-    /// Deletes what is older than it keeps samples: numbers by whole months.
+    /// Deletes samples that are past the retention period, numeric samples in whole months.
     pub(super) async fn purge(&self, texts: bool, now: i64) -> Result<(), CommitError> {
         let days = self.keeps[usize::from(texts)];
         let oldest = now - days * DAY;
@@ -256,7 +265,7 @@ impl<'a> There<'a> {
             }
             let mut conn = self.store.acquire().await?;
             if !texts {
-                return run!(conn, "dropping months", |c| {
+                return run!(conn, "dropping monthly partitions", |c| {
                     let list = months::list(c).await?;
                     months::keep(c, &list, now, Some(&(i64::MIN..oldest))).await.map(|_| ())
                 });
@@ -267,7 +276,7 @@ impl<'a> There<'a> {
         work.await.map_err(|error: StoreError| self.failed(&error))
     }
 
-    /// The same of events.
+    /// Deletes events that are past the retention period.
     pub(super) async fn purge_events(&self, now: i64) -> Result<(), CommitError> {
         match self.oldest_event(now) {
             Some(oldest) => {
@@ -280,7 +289,7 @@ impl<'a> There<'a> {
     async fn delete(&self, sql: &'static str, oldest: i64) -> Result<(), StoreError> {
         let mut conn = self.store.acquire().await?;
         for _ in 0..ROUNDS {
-            let gone = run!(conn, "deleting what is too old", |c| {
+            let gone = run!(conn, "deleting expired data", |c| {
                 Ok(sqlx::query(sql).bind(oldest).bind(BLOCK).execute(&mut *c).await?.rows_affected())
             })?;
             if gone < u64::from(BLOCK) {
@@ -304,8 +313,8 @@ mod tests {
         assert_eq!((found, &new), (vec![(7, 100, 3)], &vec![one(4, 5.0), one(5, 5.5)]));
         let there = [there.to_vec(), new].concat();
         let (found, new) = behind(&late.iter().collect::<Vec<_>>(), &there);
-        assert_eq!((found.len(), new.len()), (3, 0), "a repeat adds nothing");
+        assert_eq!((found.len(), new.len()), (3, 0), "a retry adds nothing");
         let full = [one(u16::MAX, 1.0)];
-        assert_eq!(behind(&[&late[0]], &full), (Vec::new(), Vec::new()), "it stays where it is");
+        assert_eq!(behind(&[&late[0]], &full), (Vec::new(), Vec::new()), "the sample remains in the main database");
     }
 }

@@ -4,12 +4,13 @@ use super::{Config, ConfigAgent, MOST};
 use elpis_monitor::Wanted;
 use std::collections::HashSet;
 
-/// An agent takes several statements of its own, so it counts as this many modules.
+/// The number of modules that an agent counts as, because it needs several statements of its own.
 const AGENT_WEIGHT: usize = 10;
 
 impl Config {
-    /// Parts that each fit one transaction. Each also works alone, as in a dry run: it has all groups, and names the parents
-    /// of its agents. A configuration of at most 5,000 modules stays whole.
+    /// Splits the configuration into batches that each fit one transaction. Each batch also works on its own,
+    /// as a dry run requires: it contains all groups and names the parents of its agents. A configuration of
+    /// at most 5,000 modules is not split.
     pub fn batches(self) -> Vec<Config> {
         if self.agents.iter().map(|agent| agent.modules.len().max(1)).sum::<usize>() <= MOST {
             return vec![self];
@@ -31,7 +32,8 @@ impl Config {
     }
 }
 
-/// An agent in parts that each fill a batch. Its settings come last, because they may name any of its modules.
+/// Splits an agent into parts that each fill a batch. Its settings are in the last part, because they may
+/// refer to any of its modules.
 fn split_agent(mut agent: ConfigAgent) -> Vec<ConfigAgent> {
     let mut parts = Vec::new();
     while agent.modules.len() > MOST {

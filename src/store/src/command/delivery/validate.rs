@@ -1,4 +1,4 @@
-//! Validation of the delivery settings. PURE.
+//! Validation of the delivery settings. Pure.
 
 use super::Delivery;
 use elpis_monitor::channel::{ascii_host, validate_url};
@@ -39,7 +39,7 @@ fn oauth(delivery: &Delivery) -> Result<(), String> {
     Err(missing.to_owned())
 }
 
-/// Paths are appended to this URL, and every recipient sees it.
+/// Validates the console URL. Paths are appended to it, and every recipient sees it.
 fn console_url(text: &str) -> Result<(), String> {
     let url = validate_url(text)?;
     match url.username().is_empty()
@@ -52,10 +52,10 @@ fn console_url(text: &str) -> Result<(), String> {
     }
 }
 
-/// Loads the certificates as the TLS client does.
+/// Validates the certificates by loading them as the TLS client does.
 fn certificates(pem: &str) -> Result<(), String> {
     if pem.contains("PRIVATE KEY") {
-        return Err("it contains a private key; enter only certificates".to_owned());
+        return Err("the text contains a private key; enter only certificates".to_owned());
     }
     let mut roots = RootCertStore::empty();
     for (index, certificate) in CertificateDer::pem_slice_iter(pem.as_bytes()).enumerate() {
@@ -64,14 +64,15 @@ fn certificates(pem: &str) -> Result<(), String> {
     }
     if roots.is_empty() {
         return Err(
-            "it contains no certificate in PEM format, which begins with -----BEGIN CERTIFICATE-----"
+            "the text contains no certificate in PEM format, which begins with -----BEGIN \
+             CERTIFICATE-----"
                 .to_owned(),
         );
     }
     Ok(())
 }
 
-/// A summary for the audit log.
+/// Summarizes the certificates for the audit log.
 pub(super) fn describe_certificates(pem: &str) -> String {
     match CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().count() {
         0 => String::new(),
@@ -108,7 +109,7 @@ pub(super) fn proxy(typed: &str) -> Result<String, String> {
     let url = validate_url(&if text.contains("://") { text } else { format!("http://{text}") });
     let url = url.ok().filter(|url| url.path() == "/" && url.query().is_none());
     let url = url.ok_or(
-        "write http://HOST:PORT or https://HOST:PORT. SOCKS proxies and PAC files are not supported",
+        "use http://HOST:PORT or https://HOST:PORT. SOCKS proxies and PAC files are not supported",
     )?;
     Ok(url.origin().ascii_serialization())
 }
@@ -129,7 +130,7 @@ pub(super) fn no_proxy(typed: &str) -> Result<String, String> {
             }
         };
         normalized
-            .ok_or("write host names, domains, IP addresses or networks such as 10.0.0.0/8, without ports")
+            .ok_or("enter host names, domains, IP addresses or networks such as 10.0.0.0/8, without ports")
     };
     let text = line(typed, 2000)?;
     let entries = text.split([',', ';', ' ']).filter(|entry| !entry.is_empty());

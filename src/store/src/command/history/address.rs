@@ -1,22 +1,25 @@
-//! Where a history database is: an address as operators type it, or the word that the nodes run it.
+//! Parses and formats the location of the history database: a URL, or the keyword `here` if it runs on the
+//! nodes.
 
 use super::History;
 use crate::Endpoint;
 use elpis_monitor::setting::line;
 use std::path::{Path, PathBuf};
 
-/// Of the part of an address behind the question mark.
+/// The options allowed in the URL's query string.
 const OPTIONS: [&str; 3] = ["ssl-mode", "ssl-ca", "socket"];
 
-/// In the place of an address and of a server's name: the nodes run the history database themselves.
+/// Keyword that replaces the URL and the host name when the history database runs on the cluster's nodes.
 const HERE: &str = "here";
 
-/// The socket of this node's gate. It says nothing about which history database it is: all ways are equal.
+/// The socket of this node's database proxy. It does not identify the history database, so all values compare
+/// equal.
 #[derive(Clone, Debug, Default)]
 pub struct Way(Option<PathBuf>);
 
 impl Way {
-    /// The gate's socket for the main database has this one beside it.
+    /// Returns the history socket, which is in the same directory as the proxy's socket for the main
+    /// database.
     pub(super) fn beside(main: Option<PathBuf>) -> Way {
         Way(main.map(|socket| socket.with_file_name("history.sock")))
     }
@@ -31,12 +34,12 @@ impl PartialEq for Way {
 impl Eq for Way {}
 
 impl History {
-    /// The nodes run it.
+    /// Returns whether the history database runs on the cluster's nodes.
     pub fn is_here(&self) -> bool {
         self.host == HERE
     }
 
-    /// As it is typed; without the password.
+    /// Returns the URL in input syntax, without the password.
     pub fn url(&self) -> String {
         if !self.is_named() || self.is_here() {
             return self.host.clone();
@@ -45,28 +48,29 @@ impl History {
         format!("mysql://{}@{}:{}/{}{options}", self.user, self.host, self.port, self.name)
     }
 
-    /// PURE: takes an address apart.
+    /// Parses a URL into these settings. Pure.
     ///
     /// # Errors
-    /// In words.
+    /// If the URL is malformed, contains a password or has an unknown option.
     pub(super) fn take_url(&mut self, typed: &str) -> Result<(), String> {
         let text = line(typed, 500)?;
         if text == HERE {
             let History { port, .. } = History::default();
             (self.host, self.port, self.name) = (HERE.to_owned(), port, "history".to_owned());
-            // The cluster knows user and password.
+            // The cluster provides the user and password.
             (self.user, self.options) = (String::new(), String::new());
             return Ok(());
         }
-        let like = "write it as mysql://USER@HOST:3306/NAME";
+        let like = "use mysql://USER@HOST:3306/NAME";
         let rest = text.strip_prefix("mysql://").or_else(|| text.strip_prefix("mariadb://"));
-        let rest = rest.ok_or_else(|| format!("it is no address of a database; {like}"))?;
+        let rest = rest.ok_or_else(|| format!("this is not a database URL; {like}"))?;
         let (place, options) = rest.split_once('?').unwrap_or((rest, ""));
         let (server, name) = place.split_once('/').unwrap_or((place, ""));
         let (user, server) = server.rsplit_once('@').unwrap_or(("", server));
         if user.contains(':') {
             return Err(
-                "the password does not belong in the address, where others see it; give a file with it"
+                "the URL must not contain the password, because others can see it there; provide the \
+                 password in a file"
                     .into(),
             );
         }
@@ -74,32 +78,33 @@ impl History {
             !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c))
         };
         if !plain(user, "-_.") || user.len() > 80 {
-            return Err(format!("it names no user of letters, digits, -, _ and .; {like}"));
+            return Err(format!("the user is missing or invalid (allowed: letters, digits, -, _ and .); {like}"));
         }
         if !plain(name, "-_") || name.len() > 64 {
-            return Err(format!("it names no database of letters, digits, - and _; {like}"));
+            return Err(format!("the database name is missing or invalid (allowed: letters, digits, - and _); {like}"));
         }
         let (host, port) = match server.rsplit_once(':') {
-            // An address of IPv6 stands in brackets.
+            // An IPv6 address is enclosed in brackets.
             Some((host, port)) if !port.ends_with(']') => {
-                (host, port.parse().map_err(|_| format!("{port:?} is no port; {like}"))?)
+                (host, port.parse().map_err(|_| format!("{port:?} is not a valid port; {like}"))?)
             }
             _ => (server, 3306),
         };
         if host == HERE {
             return Err(
-                "a server cannot be called so; \"here\" alone has the nodes run the history database".into(),
+                "this host name is reserved; to run the history database on the nodes, enter only \
+                 \"here\"".into(),
             );
         }
         if !plain(host, "-_.:[]") {
-            return Err(format!("it names no server; {like}"));
+            return Err(format!("the host is missing or invalid; {like}"));
         }
         for option in options.split('&').filter(|option| !option.is_empty()) {
             let known =
                 option.split_once('=').filter(|(name, value)| OPTIONS.contains(name) && plain(value, "-_./"));
             if known.is_none() {
                 return Err(format!(
-                    "{option:?} is no option of an address; there are {}",
+                    "{option:?} is not a valid URL option; the options are {}",
                     OPTIONS.join(", ")
                 ));
             }
@@ -109,7 +114,7 @@ impl History {
         Ok(())
     }
 
-    /// Where it is.
+    /// Returns the endpoint to connect to.
     pub(crate) fn endpoint(&self) -> Endpoint {
         let options = match &self.way.0 {
             Some(socket) if self.is_here() => format!("?socket={}", escaped(socket)),
@@ -125,7 +130,7 @@ impl History {
     }
 }
 
-/// PURE: a path as a part of an address.
+/// Percent-encodes a path for use in a URL. Pure.
 fn escaped(path: &Path) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte);
     let sign = |byte: &u8| if plain(*byte) { char::from(*byte).to_string() } else { format!("%{byte:02X}") };
@@ -166,21 +171,21 @@ mod tests {
         let other = history.clone();
         history.way = Way(Some("/a b/run/gate/history.sock".into()));
         assert_eq!(history.endpoint().url, "mysql://here:3306/history?socket=/a%20b/run/gate/history.sock");
-        assert!(history.is_here() && history == other, "on every node it is the same one");
+        assert!(history.is_here() && history == other, "the settings are equal on every node");
     }
 
     #[test]
     fn an_odd_address_is_refused_with_what_is_wrong() {
         for (typed, part) in [
-            ("db.example", "no address of a database"),
-            ("mysql://me:secret@h/old", "the password does not belong"),
-            ("mysql://h/old", "names no user"),
-            ("mysql://me@h", "names no database"),
-            ("mysql://me@h/a`b", "names no database"),
-            ("mysql://me@/old", "names no server"),
-            ("mysql://me@here/old", "cannot be called so"),
-            ("mysql://me@h:port/old", "is no port"),
-            ("mysql://me@h/old?charset=x", "is no option"),
+            ("db.example", "not a database URL"),
+            ("mysql://me:secret@h/old", "must not contain the password"),
+            ("mysql://h/old", "user is missing or invalid"),
+            ("mysql://me@h", "database name is missing or invalid"),
+            ("mysql://me@h/a`b", "database name is missing or invalid"),
+            ("mysql://me@/old", "host is missing or invalid"),
+            ("mysql://me@here/old", "host name is reserved"),
+            ("mysql://me@h:port/old", "is not a valid port"),
+            ("mysql://me@h/old?charset=x", "is not a valid URL option"),
         ] {
             let why = History::default().with(&wanted(typed)).unwrap_err().to_string();
             assert!(why.starts_with("url: ") && why.contains(part), "{why}");

@@ -8,28 +8,31 @@ use jiff::Timestamp;
 use sqlx::mysql::MySqlConnection;
 
 const PAUSED: &str = "Archiving is paused because the database was restored from a backup. Data that is waiting to be \
-    archived is not deleted, so the main database keeps growing. Resume with `elpis history set --take-over` (with \
-    `--here --anew` instead if the history database ran on lost nodes), or stop archiving with `elpis history off`.";
+ archived is not deleted, so the main database keeps growing. Resume with `elpis history set \
+ --take-over` (with `--here --start-fresh` instead if the history database ran on lost nodes), or stop \
+ archiving with `elpis history off`.";
 const KINDS: [&str; 3] = ["numeric samples", "text samples", "events"];
 
 /// Data in the main database that retention and downsampling must not touch although it is not being archived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionHold {
-    /// A restore paused archiving. Everything that would be archived is held, new data included.
+    /// Whether a restore paused archiving. Everything that would be archived is then held, including new
+    /// data.
     pub paused: bool,
     /// Numeric samples, text samples and events older than these Unix times are held; 0 = none.
     pub before: [i64; 3],
 }
 
 impl History {
-    /// Whether numeric samples, text samples and events are being archived, or will be when the pause ends.
+    /// Returns whether numeric samples, text samples and events are being archived, or will be when the pause
+    /// ends.
     fn archived_kinds(&self) -> [bool; 3] {
         let is_on = self.enabled || self.hold.paused;
         [is_on, is_on && self.text_days > 0, is_on && self.event_days > 0]
     }
 
-    /// For numeric samples, text samples and events: the Unix time of the oldest data that the main retention may delete.
-    /// `None` = it may delete nothing of that kind.
+    /// Returns, for numeric samples, text samples and events, the Unix time of the oldest data that the main
+    /// retention may delete. `None` = it may delete nothing of that kind.
     pub fn retention_starts(&self) -> [Option<i64>; 3] {
         let archived = self.archived_kinds();
         [0, 1, 2].map(|kind| match self.hold.before[kind] {
@@ -39,9 +42,9 @@ impl History {
         })
     }
 
-    /// The hold that applies once these settings are replaced by `next` at the Unix time `now`.
+    /// Returns the hold that applies once these settings are replaced by `next` at the Unix time `now`.
     pub(super) fn hold_after(&self, next: &History, now: i64) -> RetentionHold {
-        // Any decision of an operator ends the pause.
+        // Any change by an operator ends the pause.
         let next = History { hold: RetentionHold::default(), ..next.clone() };
         let (was_archived, is_archived) = (self.archived_kinds(), next.archived_kinds());
         let before = [0, 1, 2].map(|kind| match (was_archived[kind], is_archived[kind]) {
@@ -52,7 +55,7 @@ impl History {
         RetentionHold { paused: false, before }
     }
 
-    /// What is held and how to end the hold; `None` = nothing is held.
+    /// Returns a notice that explains what is held and how to end the hold; `None` = nothing is held.
     pub fn hold_notice(&self) -> Option<String> {
         if self.hold.paused {
             return Some(PAUSED.to_owned());
