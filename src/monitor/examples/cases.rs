@@ -1,5 +1,5 @@
-//! `make cases`: runs semantic vectors, those of this crate or of the folder `ELPIS_CASES`.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a file that is no vector ends it
+//! `make cases`: runs this crate's semantic test vectors, or those in the directory `ELPIS_CASES`.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // a malformed vector file aborts the run
 
 #[path = "../tests/vectors/run.rs"]
 mod run;

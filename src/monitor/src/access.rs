@@ -1,32 +1,32 @@
-//! Who may do what. Two roles for now; handlers ask for rights and never for a role.
+//! Roles and permissions. There are two roles for now; handlers check permissions, never roles.
 
 use serde::{Deserialize, Serialize};
 
-/// What an operation needs.
+/// The permission that an operation requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Right {
-    /// Looks at something.
+    /// View data.
     Read,
-    /// Changes what is the caller's own, such as a password.
+    /// Change the caller's own account, such as its password.
     Own,
-    /// Changes something, or sees what only those may see who change it.
+    /// Make changes, or view data that is restricted to users who can change it.
     Change,
 }
 
-/// What somebody is.
+/// A user's role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Sees everything and changes nothing.
+    /// Read-only access.
     #[default]
     Reader,
-    /// May do everything.
+    /// Full access.
     Admin,
 }
 
 impl Role {
-    /// Whether this right is among those of the role.
+    /// Returns whether the role grants `permission`.
     pub fn may(self, right: Right) -> bool {
         match self {
             Role::Admin => true,
@@ -34,7 +34,7 @@ impl Role {
         }
     }
 
-    /// As it is typed.
+    /// Returns the role's name as users enter it.
     pub fn word(self) -> &'static str {
         match self {
             Role::Reader => "reader",
@@ -42,7 +42,7 @@ impl Role {
         }
     }
 
-    /// By its word.
+    /// Parses a role name.
     pub fn from_word(word: &str) -> Option<Role> {
         [Role::Reader, Role::Admin].into_iter().find(|role| role.word() == word.trim())
     }

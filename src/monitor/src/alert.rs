@@ -1,4 +1,4 @@
-//! Alerts: what they fire on, when they may, how often, and which actions follow (docs/alerts.md).
+//! Alerting: conditions, active hours, firing limits and notification targets (docs/alerts.md).
 
 mod aggregate;
 mod calendar;

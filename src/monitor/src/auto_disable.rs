@@ -2,8 +2,9 @@
 
 use crate::{Agent, AgentMode, Event, EventType, Module, ModuleId, Severity, Status};
 
-/// The event that reports that an agent is disabled now; `None` if it stays enabled. It is disabled once it has missed two
-/// reports and all its synchronous modules that ever had a value are unknown.
+/// Returns the event to record if the agent should be disabled now, or `None` if it stays enabled. An agent
+/// is disabled once it has missed two reports and all its synchronous modules that ever had a value are
+/// unknown.
 pub fn auto_disable<'a>(
     agent: &Agent,
     modules: impl Iterator<Item = (&'a Module, Status)>,

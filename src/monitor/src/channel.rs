@@ -30,7 +30,7 @@ impl Target {
     /// Parses a channel's `to` and `service` settings.
     ///
     /// # Errors
-    /// The target is invalid. The message repeats no password.
+    /// If the target is invalid. The message never includes a password.
     pub fn parse(to: &str, service: &str) -> Result<Target, String> {
         let to = to.trim();
         if has_http_scheme(to) {
@@ -50,8 +50,8 @@ impl Target {
         }
         if to.contains("://") || !to.contains('@') {
             return Err(format!(
-                "{} is neither a mail address nor a web address; enter email addresses, or a target that begins with \
-                 https://, syslog://, snmp://, command:, sms:, daily: or weekly:",
+                "{} is neither an email address nor a URL; enter email addresses, or a target that \
+                 begins with https://, syslog://, snmp://, command:, sms:, daily: or weekly:",
                 quoted(to)
             ));
         }
@@ -61,7 +61,7 @@ impl Target {
     /// Parses a channel that is being saved, and checks that it has everything that sending requires.
     ///
     /// # Errors
-    /// The message begins with the name of the invalid setting.
+    /// If the target or the key is invalid. The message begins with the name of the invalid setting.
     pub fn validate(to: &str, service: &str, secret: &str) -> Result<Target, String> {
         let in_target = |why: String| format!("to: {why}");
         let target = Target::parse(to, service).map_err(in_target)?;
@@ -77,8 +77,8 @@ impl Target {
         Ok(target)
     }
 
-    /// Whether each problem needs its own notification: incident services track problems individually, and a command's
-    /// arguments describe one problem.
+    /// Returns whether each problem needs its own notification: incident services track problems
+    /// individually, and a command's arguments describe one problem.
     pub fn is_per_problem(&self) -> bool {
         match self {
             Target::Webhook(webhook) => webhook.service.tracks_incidents(),
@@ -86,7 +86,7 @@ impl Target {
         }
     }
 
-    /// The name of the installed command that this target runs.
+    /// Returns the name of the installed command that this target runs, if any.
     pub fn command(&self) -> Option<&str> {
         match self {
             Target::Command(program) | Target::Sms(Phones { by: Gateway::Program(program), .. }) => {
@@ -100,7 +100,7 @@ impl Target {
 /// Checks that a rule's list of channels can refer to this name.
 ///
 /// # Errors
-/// A rule would read part of the name as a separator, a delay or a range of notifications.
+/// If a rule would parse part of the name as a separator, a delay or a range of notifications.
 pub fn validate_channel_name(name: &str) -> Result<(), String> {
     let is_intact =
         |list: &str| tells_typed(list).is_ok_and(|parsed| matches!(&parsed[..], [(one, _)] if one == name));

@@ -1,19 +1,19 @@
-//! From delivered text to a value (docs/monitoring.md, "Values", "Counters").
+//! Converts the raw text of a reading to a value (docs/monitoring.md, "Values", "Counters").
 
 use crate::{Kind, Module, ModuleState, Reading};
 use std::borrow::Cow;
 
-/// A value that may be judged, or why there is none.
+/// A value that is ready for evaluation, or the reason why there is none.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cleaned {
-    /// Text of the state row, and the number it stands for (`None` for text types).
+    /// The text for the state row, and its numeric value (`None` for text types).
     Value { text: String, number: Option<f64>, base: Option<(f64, i64)> },
-    /// No value; the base may still move, and a reset counts as a sign of life.
+    /// No value. A counter's base may still change, and a counter reset proves that the source is `alive`.
     Discarded { reason: String, base: Option<(f64, i64)>, alive: bool },
 }
 
-/// The number in a delivered text: decimal, first comma as dot, blanks around it allowed; no hex, no words, no
-/// infinity.
+/// Parses a decimal number. The first comma is read as a decimal point and surrounding whitespace is allowed;
+/// hexadecimal, words and infinity are rejected.
 pub fn parse_number(raw: &str) -> Option<f64> {
     let text = raw.trim_matches([' ', '\t', '\n', '\r']);
     let text = if text.contains(',') { Cow::Owned(text.replacen(',', ".", 1)) } else { Cow::Borrowed(text) };
@@ -22,12 +22,12 @@ pub fn parse_number(raw: &str) -> Option<f64> {
     number.filter(|n| n.is_finite())
 }
 
-/// A number as the state row holds it.
+/// Formats a number with five decimals, as stored in the state row.
 pub fn five_decimals(number: f64) -> String {
     rounded(number).0
 }
 
-/// That text, and the number that it stands for.
+/// Rounds a number to five decimals, and returns it as text and as a number.
 fn rounded(number: f64) -> (String, f64) {
     plain_decimals(number).unwrap_or_else(|| any_decimals(number))
 }
@@ -39,8 +39,9 @@ fn any_decimals(number: f64) -> (String, f64) {
     (text, number)
 }
 
-/// The same for a number that is clearly nearer to one of its two neighbours with five decimals, as whatever was sent
-/// with at most five is: below 2^48 the product is off by less than 1/32.
+/// Fast path of [`round_to_five_decimals`] for a number that is clearly closer to one of its two five-decimal
+/// neighbours, which includes any number sent with at most five decimals. Below 2^48, the scaled product is
+/// off by less than 1/32.
 fn plain_decimals(number: f64) -> Option<(String, f64)> {
     const LIMIT: f64 = (1_u64 << 48) as f64;
     let scaled = number * 1e5;
@@ -48,8 +49,8 @@ fn plain_decimals(number: f64) -> Option<(String, f64)> {
     if !(scaled.abs() < LIMIT && (scaled - rounded).abs() < 0.25) {
         return None;
     }
-    let whole = rounded as i64; // within 2^48
-    // From the last digit on: `format!` is slow for what every value passes.
+    let whole = rounded as i64; // fits: below 2^48
+    // Build the digits from right to left: `format!` is too slow for a path that every value takes.
     let (mut text, mut rest) = (Vec::with_capacity(16), whole.unsigned_abs());
     while rest > 0 || text.len() < "0.00000".len() {
         if text.len() == 5 {
@@ -60,7 +61,7 @@ fn plain_decimals(number: f64) -> Option<(String, f64)> {
     }
     text.extend((whole < 0).then_some(b'-'));
     text.reverse();
-    // Both are exact, so their quotient is rounded as reading the text would round it.
+    // Both operands are exact, so the quotient is rounded exactly as parsing the text would round it.
     Some((String::from_utf8(text).ok()?, whole as f64 / 1e5))
 }
 
@@ -91,13 +92,13 @@ fn quoted(raw: &str) -> String {
     format!("{short:?}")
 }
 
-/// Cleans one reading taken at `time`.
+/// Normalises one reading taken at `time`.
 pub(crate) fn clean(module: &Module, state: &ModuleState, reading: &Reading, time: i64) -> Cleaned {
     let kind = module.module_type.kind();
     let refuse = |reason: String| Cleaned::Discarded { reason, base: None, alive: false };
     if kind == Kind::Text {
         return match reading.raw.is_empty() {
-            true => refuse("an empty text is no value of a text module".to_owned()),
+            true => refuse("the value is empty; a text module requires non-empty text".to_owned()),
             false => Cleaned::Value { text: reading.raw.clone(), number: None, base: None },
         };
     }
@@ -121,21 +122,22 @@ pub(crate) fn clean(module: &Module, state: &ModuleState, reading: &Reading, tim
     }
 }
 
-/// What is judged and stored of a number, as text and as number: both have five decimals.
+/// Applies the multiplier and checks the valid range. Returns the value to evaluate and store, as text and as
+/// a number, both with five decimals.
 fn worth(module: &Module, value: f64) -> Result<(String, f64), String> {
     let factor = if module.post_process == 0.0 { 1.0 } else { module.post_process };
     let value = value * factor;
     if !value.is_finite() || outside_limits(module, value) {
         return Err(format!(
-            "{value} is outside of {} to {}, the limits of the module",
+            "{value} is outside the module's valid range of {} to {}",
             module.min, module.max
         ));
     }
     Ok(rounded(value))
 }
 
-/// The value of a counter at its second reading (reading, time); `None` = there is none: it was reset, or is outside of
-/// the limits.
+/// Returns a counter's value at the second of two readings, each given as (reading, time). Returns `None` if
+/// the counter was reset or the value is outside the valid range.
 pub(crate) fn between(module: &Module, first: (f64, i64), second: (f64, i64)) -> Option<f64> {
     let value = increment(module.module_type.kind(), Some(first), second.0, second.1).ok()?;
     worth(module, value).ok().map(|(_, number)| number)
@@ -148,14 +150,14 @@ fn increment(kind: Kind, base: Option<(f64, i64)>, number: f64, time: i64) -> Re
         return Err(Cleaned::Discarded { reason, base: Some((number, time)), alive: false });
     };
     if time < at {
-        return keep("the counter's sample is older than the one before");
+        return keep("the counter sample is older than the previous one");
     }
     if number < before && (kind == Kind::Difference || time > at) {
-        // Reset or wrap: nothing can be said about this step, but the source lives.
+        // Reset or wraparound: this step has no value, but the source is still reporting.
         return Err(Cleaned::Discarded { reason: String::new(), base: Some((number, time)), alive: true });
     }
     if time == at {
-        return keep("two samples of a counter have the same time");
+        return keep("two counter samples have the same timestamp");
     }
     let step = number - before;
     Ok(if kind == Kind::Rate { step / (time - at) as f64 } else { step })
@@ -171,7 +173,7 @@ mod tests {
         let mut short = 0;
         for round in 0..200_000_u64 {
             bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            // Any number, numbers with few decimals, and halves of the last decimal.
+            // Arbitrary numbers, numbers with few decimals, and rounding ties in the last decimal.
             let number = match round % 4 {
                 0 => f64::from_bits(bits),
                 1 => (bits >> 40) as f64 / 1e3,

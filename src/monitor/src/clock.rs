@@ -1,54 +1,55 @@
-//! Whether a file speaks of now, by an agent's clock that may be wrong (docs/monitoring.md, "An agent's clock").
+//! Distinguishes late reports from current reports of an agent whose clock is wrong (docs/monitoring.md, "An
+//! agent's clock").
 
-/// Seconds that a file may be on its way, however short the agent's interval is.
+/// Seconds that a report may spend in transit, however short the agent's interval is.
 const ON_THE_WAY_S: u32 = 10;
 
-/// Two clocks at one file, Unix seconds.
+/// The two timestamps of a report, in Unix seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileTime {
-    /// The agent's: what the file says.
+    /// The time in the report, by the agent's clock.
     pub said: i64,
-    /// The server's, when it came.
+    /// The time of receipt, by the server's clock.
     pub received: i64,
 }
 
 impl FileTime {
-    /// How far the agent's clock is behind; negative = ahead.
+    /// Returns the seconds by which the agent's clock is behind; negative = ahead.
     fn behind(self) -> i64 {
         self.received - self.said
     }
 
-    /// Both clocks moved on equally between two files, give or take half an interval, and half of what passed: files of a
-    /// buffer come at once.
+    /// Returns whether both clocks advanced equally between two reports. The tolerance is half an interval,
+    /// but at most half the elapsed time, because buffered reports arrive in a burst.
     fn moved_as(self, other: FileTime, interval_s: u32) -> bool {
         let passed_s = (self.received - other.received).abs();
         (self.behind() - other.behind()).abs() <= i64::from(interval_s / 2).min(passed_s / 2)
     }
 }
 
-/// What a file is.
+/// Whether a report is current or late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It speaks of now. So many seconds have to be added to its times; 0 = the clock is right.
+    /// The report describes the present.
     Current {
-        /// Seconds.
+        /// Seconds to add to the report's timestamps; 0 = the agent's clock is correct.
         shift_s: i64,
     },
-    /// It was written earlier and comes late.
+    /// The report was written earlier and arrived late.
     Late,
 }
 
-/// What files of one agent came before.
+/// The timestamps of an agent's previous reports, used to detect clock skew.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// The last file.
+    /// The most recent report.
     pub last: Option<FileTime>,
-    /// The last one that was current.
+    /// The most recent report that was current.
     pub current: Option<FileTime>,
 }
 
 impl Past {
-    /// Takes a file in.
+    /// Records a report and classifies it as current or late.
     pub fn take(&mut self, file: FileTime, interval_s: u32) -> Standing {
         let standing = self.standing(file, interval_s);
         self.last = Some(file);
@@ -62,7 +63,8 @@ impl Past {
         let shift_s = file.behind();
         let patient_s = interval_s.max(ON_THE_WAY_S);
         if shift_s.abs() < i64::from(patient_s) {
-            // Between two files of a quick agent: the older one may have waited in a buffer.
+            // For an agent with a short interval, a report that is older than the last current one may have
+            // been buffered.
             let overtaken = |newer: FileTime| {
                 file.said + i64::from(ON_THE_WAY_S) < newer.said.min(newer.received)
                     && !file.moved_as(newer, interval_s)
@@ -72,7 +74,8 @@ impl Past {
                 false => Standing::Current { shift_s: 0 },
             };
         }
-        // Within one second no clock moves: a file is then what the last one was.
+        // Reports received within the same second reveal nothing about the clock, so such a report is
+        // classified like the previous one.
         let shows_clock = |last: &FileTime| file.received != last.received || self.current == self.last;
         if shift_s < 0 || self.last.filter(shows_clock).is_some_and(|last| file.moved_as(last, patient_s)) {
             return Standing::Current { shift_s };
@@ -87,7 +90,8 @@ mod tests {
 
     const NOW: i64 = 1_700_000_000;
 
-    /// Standings of files (said, received), seconds after NOW, of an agent with an interval of 300 s.
+    /// Classifies reports, given as (reported, received) in seconds after `NOW`, of an agent with a 300 s
+    /// interval. Returns each shift, or `None` if the report is late.
     fn standings(files: &[(i64, i64)]) -> Vec<Option<i64>> {
         let mut past = Past::default();
         let take = |(said, received): &(i64, i64)| match past
@@ -110,7 +114,7 @@ mod tests {
     fn a_buffer_that_is_emptied_is_late_whatever_its_order() {
         let newest_first = [(0, 1), (7200, 7201), (300, 7201), (600, 7202), (6900, 7203), (7500, 7501)];
         assert_eq!(standings(&newest_first), [Some(0), Some(0), None, None, None, Some(0)]);
-        // The agent's clock is a little ahead: the last file of the buffer is younger than an interval.
+        // The agent's clock is slightly ahead, so the last buffered report is less than one interval old.
         assert_eq!(standings(&[(7205, 7201), (6905, 7201)]), [Some(0), None]);
     }
 
@@ -130,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_ahead_is_set_back() {
-        // Put right, it is believed at once.
+        // Once corrected, the clock is trusted immediately.
         let standings = standings(&[(3600, 0), (3900, 300), (600, 600), (900, 900)]);
         assert_eq!(standings, [Some(-3600), Some(-3600), Some(0), Some(0)]);
     }

@@ -1,33 +1,34 @@
-//! Old samples thinned out: a few rows stand for all that a module had within some hours.
+//! Downsampling of old samples: a few rows replace all of a module's samples in a step of one or more hours.
 //!
-//! What a graph shows of those hours stays: the lowest and the highest value, the mean weighted by time, and how they end,
-//! which holds until the next sample. Only when exactly the lowest and the highest came is lost.
+//! What a graph shows for each step is preserved: the minimum, the maximum, the time-weighted average, and
+//! the last value, which lasts until the next sample. Only the exact times of the minimum and the maximum are
+//! lost.
 
 use crate::{Kind, ModuleType};
 
-/// Time and ordinal of a stored number, and the number.
+/// A stored numeric sample: ((time, ordinal), value).
 pub type Stored = ((i64, u16), f64);
 
-/// Rows that stand for a step, at most: lowest, highest, mean, last.
+/// Maximum rows per step after downsampling: minimum, maximum, average and last value.
 pub const MOST: usize = 4;
 
-/// What changes in the table.
+/// The changes that downsampling makes to the table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Thinned {
-    /// Rows that go.
+    /// Keys of the rows to delete.
     pub gone: Vec<(i64, u16)>,
-    /// Rows that come after that.
+    /// Rows to insert after the deletions.
     pub new: Vec<Stored>,
 }
 
-/// Whether old samples of this type may be thinned out. A value that says yes or no has no mean, and one that came when it
-/// liked is an occurrence, not a course.
+/// Returns whether old samples of this type can be downsampled. Boolean values have no meaningful average,
+/// and asynchronous values are discrete events rather than a continuous series.
 pub fn may_thin(module_type: ModuleType) -> bool {
     let is_course = matches!(module_type.kind(), Kind::Numeric | Kind::Rate | Kind::Difference);
     is_course && !module_type.is_async()
 }
 
-/// What becomes of a module's rows, ascending, in steps of so many seconds.
+/// Downsamples a module's rows, which must be in ascending order, in steps of `step_s` seconds.
 pub fn thin(rows: &[Stored], step_s: i64) -> Thinned {
     let mut thinned = Thinned::default();
     let step = |row: &Stored| row.0.0.div_euclid(step_s.max(1));
@@ -39,7 +40,7 @@ pub fn thin(rows: &[Stored], step_s: i64) -> Thinned {
     thinned
 }
 
-/// The rows that stand for these; `None` = they stay, being few already.
+/// Returns the rows that replace those of one step, or `None` if there are few enough already.
 fn few(rows: &[Stored]) -> Option<Vec<Stored>> {
     let (last, held) = rows.split_last().filter(|_| rows.len() > MOST)?;
     let (first_at, first_n) = held.first()?.0;
@@ -47,7 +48,7 @@ fn few(rows: &[Stored]) -> Option<Vec<Stored>> {
     let lowest = held.iter().min_by(|a, b| a.1.total_cmp(&b.1))?;
     let highest = held.iter().max_by(|a, b| a.1.total_cmp(&b.1))?;
     let mean = (spanned_s > 0.0).then(|| {
-        // Shares, not a sum: that of far values would be infinite.
+        // Add weighted shares rather than dividing a sum, which could overflow for extreme values.
         let shares =
             rows.iter().zip(&rows[1..]).map(|(row, next)| row.1 * ((next.0.0 - row.0.0) as f64 / spanned_s));
         shares.sum::<f64>().clamp(lowest.1, highest.1)
@@ -60,7 +61,8 @@ fn few(rows: &[Stored]) -> Option<Vec<Stored>> {
     ends.extend(Some(lowest).filter(|row| says_more(row, |low, other| low < other)));
     ends.extend(Some(highest).filter(|row| says_more(row, |high, other| high > other)));
     ends.sort_by_key(|row| row.0);
-    // In the first second, one replaces the other at once; the mean is what holds.
+    // The extremes share the first second with the average and replace each other instantly, so only the
+    // average has a duration.
     let values = ends.into_iter().map(|row| row.1).chain(mean);
     let mut few: Vec<Stored> = Vec::with_capacity(MOST);
     for (n, value) in (0..).zip(values) {

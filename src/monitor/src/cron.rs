@@ -1,7 +1,7 @@
-//! Five-field patterns of a module: each field `*`, a number or a range; no lists, no steps
-//! (docs/monitoring.md, "Intervals and cron patterns").
+//! Five-field cron patterns of modules. Each field is `*`, a number or a range; lists and steps are not
+//! supported (docs/monitoring.md, "Intervals and cron patterns").
 
-/// A field that matches numbers.
+/// One field of a pattern: an inclusive range, or `None` for `*`.
 #[derive(Clone, Copy)]
 struct Field(Option<(i64, i64)>);
 
@@ -26,21 +26,21 @@ impl Field {
     }
 }
 
-/// Day number since 1970 to (year, month, day of month).
+/// Converts days since the Unix epoch to (year, month, day of month).
 pub(crate) fn date(days: i64) -> (i64, i64, i64) {
-    // Civil calendar by 400-year eras, March-based.
+    // Civil calendar algorithm with 400-year eras and years that start in March.
     let z = days + 719_468;
     let day_of_era = z.rem_euclid(146_097);
     let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * month + 2) / 5 + 1;
-    // January and February end the year that began in March.
+    // January and February belong to the year that began in the previous March.
     let year = z.div_euclid(146_097) * 400 + year_of_era + i64::from(month >= 10);
     (year, if month < 10 { month + 3 } else { month - 9 }, day)
 }
 
-/// A pattern that was understood.
+/// A parsed cron pattern.
 struct Pattern([Field; 5]);
 
 impl Pattern {
@@ -65,7 +65,7 @@ impl Pattern {
             && minute.matches(time.rem_euclid(3600) / 60)
     }
 
-    /// The first matching minute that begins after `now`.
+    /// Returns the first matching minute that begins after `now`.
     fn next(&self, now: i64) -> Option<i64> {
         let Pattern([minute, hour, ..]) = self;
         // Such a pattern never matches, and searching for it would visit every hour or minute of five years.
@@ -73,7 +73,7 @@ impl Pattern {
             return None;
         }
         let mut time = (now.div_euclid(60) + 1) * 60;
-        // Five years reach each date there is, 29 February too.
+        // Five years include every possible date, even 29 February.
         let end = now + 5 * 366 * 86_400;
         while time < end {
             let days = time.div_euclid(86_400);
@@ -91,8 +91,8 @@ impl Pattern {
     }
 }
 
-/// Seconds from `now` (local seconds) to the next run: the plain interval when `now + interval` matches or the
-/// pattern is none, otherwise up to the next match.
+/// Returns the seconds from `now` (local Unix seconds) to the next run: `interval` if `now + interval`
+/// matches or the pattern is invalid, otherwise the time until the next match.
 pub fn next_delay(pattern: &str, now: i64, interval: i64) -> i64 {
     match Pattern::parse(pattern) {
         Some(pattern) if !pattern.matches(now + interval) => {
@@ -102,7 +102,8 @@ pub fn next_delay(pattern: &str, now: i64, interval: i64) -> i64 {
     }
 }
 
-/// The minutes, hours, days, months and weekdays that a pattern matches, bit n for the value n. `None` = it is no pattern.
+/// Returns bit masks of the minutes, hours, days, months and weekdays that a pattern matches, with bit n for
+/// the value n. Returns `None` if the pattern is invalid.
 pub(crate) fn matching_values(pattern: &str) -> Option<[u64; 5]> {
     let Pattern([minute, hour, day, month, weekday]) = Pattern::parse(pattern)?;
     let fields = [(minute, 0..60), (hour, 0..24), (day, 1..32), (month, 1..13), (weekday, 0..7)];

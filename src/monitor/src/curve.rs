@@ -1,76 +1,77 @@
-//! Samples that come late join the stored curve at their own time, so that it becomes what it would have been, had all
-//! come in time (docs/monitoring.md, "Late samples").
+//! Inserts late samples into the stored time series at their own time, so that the series ends up as if all
+//! samples had arrived on time (docs/monitoring.md, "Late samples").
 //!
-//! Stored are changes only, and a counter's value needs the reading before it: one sample more can make a row needless,
-//! another one needed, and change the value that follows.
+//! Only changes are stored, and a counter's value depends on the previous reading. One additional sample can
+//! therefore make one row redundant, make another necessary, and change the following value.
 
 use crate::clean::{Cleaned, between, clean};
 use crate::process::KEEP_FOR_S;
 use crate::{Kind, Module, ModuleState, Reading, Value, parse_number};
 use std::collections::BTreeMap;
 
-/// Samples held of one module; the oldest go.
+/// Maximum samples cached per module; the oldest are evicted.
 const MOST: usize = 20_000;
 
-/// Time of a sample, and its ordinal in that second.
+/// A sample's time in Unix seconds, and its ordinal within that second.
 pub type At = (i64, u16);
 
-/// A sample that was taken in: its time, and the reading of a counter.
+/// An accepted sample: its time and, for a counter, its raw reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Taken {
-    /// Unix seconds.
+    /// The sample's time, in Unix seconds.
     pub time: i64,
-    /// Of rates and differences.
+    /// The raw counter reading, for rate and difference types.
     pub reading: Option<f64>,
 }
 
 impl Taken {
-    /// The newest sample of a module.
+    /// Returns the newest sample of a module.
     pub fn newest(state: &ModuleState) -> Taken {
         let at = |(reading, time)| Taken { time, reading: Some(reading) };
         state.increment.map_or(Taken { time: state.timestamp, reading: None }, at)
     }
 }
 
-/// The last silence of a module: what came before it and after it.
+/// A module's most recent gap in data, given by the samples on either side.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Silence {
-    /// Before.
+    /// The last sample before the gap.
     pub before: Taken,
-    /// After.
+    /// The first sample after the gap.
     pub after: Taken,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Point {
     reading: Option<f64>,
-    /// `None` = a reading without a value: the first one, or a reset.
+    /// `None` = a counter reading without a value: the first reading, or a reset.
     value: Option<Value>,
     stored: bool,
-    /// The stored row says another value.
+    /// Whether the stored row has an outdated value.
     stale: bool,
 }
 
-/// The newest part of a module's curve.
+/// The most recent part of a module's time series.
 #[derive(Clone, Debug, Default)]
 pub struct Curve {
     points: BTreeMap<At, Point>,
     since: i64,
 }
 
-/// What a late sample changes.
+/// The changes that a late sample causes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Joined {
-    /// Rows to write, and rows that go (`None`).
+    /// Rows to write (`Some`) or delete (`None`).
     pub rows: Vec<(At, Option<Value>)>,
-    /// The value of the newest sample, if it is another one now.
+    /// The new value of the newest sample, if it has changed.
     pub newest: Option<f64>,
-    /// Time of the last stored sample.
+    /// Time of the last stored sample, in Unix seconds.
     pub last_stored: Option<i64>,
 }
 
 impl Curve {
-    /// From the rows since a time, with the last one before it. `whole` = there are no later ones.
+    /// Builds the series from the stored rows from `since` on, plus the last row before it. `is_complete`
+    /// means that there are no later rows.
     pub fn new(
         state: &ModuleState,
         silence: Option<Silence>,
@@ -80,7 +81,8 @@ impl Curve {
     ) -> Curve {
         let stored = |(at, value)| (at, Point { value: Some(value), stored: true, ..Point::default() });
         let mut curve = Curve { points: rows.into_iter().map(stored).collect(), since };
-        // Between rows the value stays: of what came without a row, the ends of the silence and the newest matter.
+        // The value is constant between rows. Of the samples that have no row, only the newest and those on
+        // either side of the gap matter.
         let known = silence.into_iter().flat_map(|silence| [silence.before, silence.after]);
         let newest = [Taken { time: state.timestamp, reading: None }, Taken::newest(state)];
         let end = curve.points.last_key_value().map_or(0, |(at, _)| at.0);
@@ -94,12 +96,12 @@ impl Curve {
         curve
     }
 
-    /// Whether it goes back far enough for a sample of that time.
+    /// Returns whether the series goes back far enough for a sample at `time`.
     pub fn reaches(&self, time: i64) -> bool {
         time >= self.since
     }
 
-    /// Takes in a sample that came in time.
+    /// Appends a sample that arrived on time.
     pub fn follow(&mut self, state: &ModuleState, value: Option<&Value>, text: bool) {
         let held = || match text {
             true => Some(Value::Text(state.data.clone())),
@@ -116,7 +118,7 @@ impl Curve {
         self.put(time, point);
     }
 
-    /// Puts a point behind those of its second.
+    /// Inserts a point after any others of the same second.
     fn put(&mut self, time: i64, point: Point) -> At {
         let last = self.points.range((time, 0)..=(time, u16::MAX)).next_back().map(|(at, _)| at.1);
         let at = (time, last.map_or(0, |n| n.saturating_add(1)));
@@ -127,10 +129,10 @@ impl Curve {
         at
     }
 
-    /// Takes in a late sample.
+    /// Inserts a late sample.
     ///
     /// # Errors
-    /// Why its value is refused.
+    /// If its value is rejected.
     pub fn join(&mut self, module: &Module, raw: &str, time: i64) -> Result<Joined, String> {
         let kind = module.module_type.kind();
         let same_second = self.points.range((time, 0)..=(time, u16::MAX)).next_back().map(|(_, point)| point);
@@ -160,7 +162,8 @@ impl Curve {
         Ok(Joined { rows, newest, last_stored })
     }
 
-    /// The values of a counter at a new reading and at the one that follows; the latter, if it is the newest and changed.
+    /// Recomputes a counter's values at a new reading and at the following one. Returns the latter if it is
+    /// the newest and has changed.
     fn count(&mut self, module: &Module, at: At) -> Option<f64> {
         let reading = self.points.get(&at)?.reading?;
         let before = self.points.range(..at).next_back().and_then(|(at, point)| Some((point.reading?, at.0)));
@@ -177,7 +180,7 @@ impl Curve {
         value.filter(|_| changed && is_last)
     }
 
-    /// Which rows are needed from a point on.
+    /// Determines which rows are needed starting at `from`, and returns those to write or delete.
     fn settle(&mut self, from: At, every: bool) -> Vec<(At, Option<Value>)> {
         let earlier = || self.points.range(..from).rev();
         let before = earlier().find_map(|(_, point)| point.value.clone());
@@ -190,7 +193,7 @@ impl Curve {
             match (wanted, point.stored, point.stale) {
                 (true, false, _) | (true, true, true) => rows.push((*at, point.value.clone())),
                 (false, true, _) => rows.push((*at, None)),
-                // What follows a row that stands does not depend on what is before it.
+                // Points after an unchanged stored row do not depend on anything before that row.
                 (true, true, false) if n > 1 => break,
                 _ => {}
             }
@@ -212,7 +215,8 @@ mod tests {
 
     const BEGIN: i64 = 1_700_000_000;
 
-    /// Stored rows and the last value after samples (steps of 300 s, raw) in this order of delivery.
+    /// Returns the stored rows and the last value after delivering samples, given as (step of 300 s, raw
+    /// value), in this order.
     fn delivered(kind: &str, order: &[(i64, String)]) -> (BTreeMap<At, Value>, String) {
         let agent = Agent { interval_s: 300, ..Agent::default() };
         let module = Module::with_defaults(AgentId(1), "m", ModuleType::from_name(kind).unwrap());
@@ -259,7 +263,7 @@ mod tests {
         (rows, state.data)
     }
 
-    /// A few values that change now and then, counted up for counters.
+    /// Generates values that change occasionally, accumulated for counter types.
     fn samples(kind: &str, seed: u64) -> Vec<(i64, String)> {
         let (mut bits, mut count) = (seed, 0_u64);
         let mut next = || {
@@ -281,7 +285,8 @@ mod tests {
         for kind in ["generic_data", "generic_data_string", "generic_data_inc", "async_data"] {
             for seed in 1..20 {
                 let in_time = samples(kind, seed);
-                // Steps 10 to 81 are missing; the agent sends its newest file first, then its buffer, then goes on.
+                // Steps 10 to 81 are missing. The agent sends its newest report first, then its buffer, and
+                // then continues.
                 let (before, rest) = in_time.split_at(10);
                 let (buffer, after) = rest.split_at(72);
                 let mut backwards = buffer.to_vec();

@@ -1,8 +1,8 @@
-//! State events (docs/monitoring.md, "Events").
+//! Events for status changes (docs/monitoring.md, "Events").
 
 use crate::{Agent, Context, Event, EventType, Module, Severity, Status};
 
-/// The event of a change of the accepted state, if there is one.
+/// Returns the event for a change of the accepted status, if one should be recorded.
 pub(crate) fn state_event(
     agent: &Agent,
     module: &Module,
@@ -47,7 +47,8 @@ pub(crate) fn state_event(
     })
 }
 
-/// One event in the place of many: an agent is silent, and all that it sends is unknown.
+/// Returns a single event for an agent that has stopped reporting, instead of one for each module that became
+/// unknown.
 pub fn silent_agent(agent: &Agent, modules: &[&str], ctx: &Context<'_>) -> Event {
     let named: Vec<&str> = modules.iter().take(5).copied().collect();
     let more = if modules.len() > named.len() { ", …" } else { "" };
@@ -59,9 +60,9 @@ pub fn silent_agent(agent: &Agent, modules: &[&str], ctx: &Context<'_>) -> Event
     of_agent(agent, EventType::GoingUnknown, Severity::Minor, text, Status::Unknown, ctx)
 }
 
-/// The agent sends again; what was told of its silence is over.
+/// Returns the event for an agent that is reporting again, which resolves its no-data event.
 pub fn heard_agent(agent: &Agent, ctx: &Context<'_>) -> Event {
-    let text = format!("Agent '{}' sends data again", agent.alias);
+    let text = format!("Agent '{}' is reporting again", agent.alias);
     let event = of_agent(agent, EventType::GoingDownNormal, Severity::Normal, text, Status::Normal, ctx);
     Event { validated: true, validates_earlier: ctx.settings.event_auto_validation, ..event }
 }
@@ -89,7 +90,8 @@ fn of_agent(
     }
 }
 
-/// A value as people see it: numbers with few decimals and no zeros at the end; text as it stands.
+/// Formats a value for display: a number with at most `precision` decimals and no trailing zeros, or the
+/// first 200 characters of a text.
 pub fn shown_value(data: &str, precision: usize) -> String {
     let Ok(number) = data.parse::<f64>() else { return data.chars().take(200).collect() };
     let text = format!("{number:.precision$}");

@@ -1,8 +1,9 @@
-//! When a raw state becomes the accepted one (docs/monitoring.md, "Flip-flop", "Lasting warnings").
+//! Decides when a raw status becomes the accepted status (docs/monitoring.md, "Flip-flop", "Lasting
+//! warnings").
 
 use crate::{Module, ModuleState, Status};
 
-/// A warning that lasts becomes critical; the raw state after that rule.
+/// Escalates a persistent warning to critical, and returns the resulting raw status.
 pub(crate) fn escalate(module: &Module, state: &mut ModuleState, raw: Status) -> Status {
     if raw != Status::Warning || module.warning_time == 0 {
         state.warning_count = 0;
@@ -18,7 +19,7 @@ pub(crate) fn escalate(module: &Module, state: &mut ModuleState, raw: Status) ->
     Status::Critical
 }
 
-/// Counts the raw state in; true when it becomes the accepted state.
+/// Updates the flip-flop counters with a raw status. Returns `true` if it becomes the accepted status.
 pub(crate) fn accept(module: &Module, state: &mut ModuleState, raw: Status, time: i64, now: i64) -> bool {
     let ff = &module.flip_flop;
     let limit = match (ff.each, raw) {

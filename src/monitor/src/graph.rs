@@ -1,21 +1,22 @@
-//! A module's past as a graph shows it: what held in each part of a window, rebuilt from stored samples. A value holds until
-//! the next one.
+//! Builds a module's graph from its stored samples by aggregating a time window into buckets. Each value
+//! lasts until the next sample.
 
 mod spread;
 
 use serde::Serialize;
 use spread::Spread;
 
-/// A value older than this when the window begins is not carried into it.
+/// Maximum age, in seconds, of a value that is carried into the start of a window.
 pub const CARRY_S: i64 = 48 * 3600;
-/// Compression leaves out values that say nothing new for so long.
+/// Seconds for which compression omits unchanged values.
 const COMPRESSED_S: i64 = 86_400;
-/// The longest window: five years.
+/// Maximum length of a window in seconds: five years.
 pub const LONGEST_S: i64 = 5 * 366 * 86_400;
-/// Most points of one graph.
+/// Maximum number of points in a graph.
 pub const MOST_POINTS: u32 = 5000;
 
-/// What is asked for: `[from, to)` in Unix seconds, in so many parts of equal length. After `now` there is nothing.
+/// The requested time range `[from, to)` in Unix seconds, divided into buckets of equal length. There is no
+/// data after `now`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     from: i64,
@@ -25,30 +26,35 @@ pub struct Window {
 }
 
 impl Window {
-    /// Says what is wrong with times and number.
+    /// Creates a window with at most `points` buckets.
+    ///
+    /// # Errors
+    /// If the range is empty, starts before 1970 or is too long, or `points` is out of range.
     pub fn new((from, to): (i64, i64), now: i64, points: u32) -> Result<Window, String> {
         if from < 0 || to <= from {
             return Err(format!(
-                "the start ({from}) has to be before the end ({to}), both in Unix seconds; choose an earlier start"
+                "the start ({from}) must be before the end ({to}), both in Unix seconds; choose an \
+                 earlier start"
             ));
         }
         if to.saturating_sub(from) > LONGEST_S {
             return Err(format!(
-                "from {from} to {to} is longer than five years; choose a later start or an earlier end"
+                "the range from {from} to {to} is longer than five years; choose a later start or an \
+                 earlier end"
             ));
         }
         if !(1..=MOST_POINTS).contains(&points) {
-            return Err(format!("{points} points are not possible; choose 1 to {MOST_POINTS}"));
+            return Err(format!("cannot draw {points} points; choose 1 to {MOST_POINTS}"));
         }
         Ok(Window { from, to, now, parts: i64::from(points).min(to - from) })
     }
 
-    /// Start and end.
+    /// Returns the start and the end, in Unix seconds.
     pub fn span(&self) -> (i64, i64) {
         (self.from, self.to)
     }
 
-    /// Where what is known ends.
+    /// Returns the end of the available data: the end of the window, or `now` if that is earlier.
     fn end(&self) -> i64 {
         self.to.min(self.now).max(self.from)
     }
@@ -62,18 +68,18 @@ impl Window {
     }
 }
 
-/// What held from one time to another.
+/// The values of a module during one time span.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Point {
-    /// Unix seconds.
+    /// Start, in Unix seconds.
     pub from: i64,
-    /// Unix seconds; equal to `from` for a value that was replaced within its second.
+    /// End, in Unix seconds; equal to `from` for a value that was replaced within the same second.
     pub to: i64,
-    /// The lowest value.
+    /// The minimum value.
     pub min: f64,
-    /// The mean, weighted by the time that each value held.
+    /// The average, weighted by how long each value lasted.
     pub mean: f64,
-    /// The highest value.
+    /// The maximum value.
     pub max: f64,
 }
 
@@ -83,29 +89,29 @@ impl Point {
     }
 }
 
-/// A module's past within a window.
+/// A module's history within a window.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Graph {
-    /// The parts of the window, from the first known value on.
+    /// The window's buckets, starting with the first known value.
     pub parts: Vec<Point>,
-    /// The stored samples themselves, if there are no more of them than parts.
+    /// The individual samples, if there are no more of them than buckets.
     pub samples: Option<Vec<Point>>,
-    /// Longer silences than compression explains, ascending.
+    /// Gaps in the data that are longer than compression explains, in ascending order.
     pub silent: Vec<(i64, i64)>,
     /// The value at the window's end.
     pub last: Option<f64>,
-    /// 95 % of the time the value was not higher.
+    /// The time-weighted 95th percentile.
     pub p95: Option<f64>,
 }
 
 impl Graph {
-    /// What to draw: real samples where they fit.
+    /// Returns the points to draw: the individual samples if they fit, otherwise the buckets.
     pub fn points(&self) -> &[Point] {
         self.samples.as_deref().unwrap_or(&self.parts)
     }
 }
 
-/// The part that is being filled.
+/// The bucket that is being filled.
 #[derive(Debug, Default)]
 struct Part {
     since: Option<i64>,
@@ -127,31 +133,32 @@ impl Part {
         self.touch(at, value);
         self.seconds += seconds;
         let share = seconds as f64 / self.seconds as f64;
-        // Not a sum: that of far values would be infinite.
+        // Keep a running average rather than a sum, which could overflow for extreme values.
         self.mean = (self.mean * (1.0 - share) + value * share).clamp(self.min, self.max);
     }
 }
 
-/// Makes a graph of samples that come one after another, so that they never have to be held together.
+/// Builds a graph from a stream of samples, so that they never have to be in memory all at once.
 #[derive(Debug)]
 pub struct Fold {
     window: Window,
     interval_s: Option<i64>,
     carried: Option<f64>,
     held: Option<(i64, f64)>,
-    /// Counted up to here.
+    /// The time up to which values have been aggregated.
     at: i64,
     part: i64,
     open: Part,
     spread: Spread,
-    /// Until they are too many.
+    /// The individual samples; `None` once there are too many.
     samples: Option<Vec<(i64, f64)>>,
     graph: Graph,
 }
 
 impl Fold {
-    /// `before`: the last sample before the window. `interval_s`: of a module that sends regularly and whose unchanged values
-    /// are left out; it is known to be silent after a day and two intervals.
+    /// Creates a builder. `before` is the last sample before the window. `interval_s` is the interval of a
+    /// module that reports regularly and whose unchanged values are not stored; for such a module, no sample
+    /// for a day plus two intervals is a gap.
     pub fn new(window: Window, before: Option<(i64, f64)>, interval_s: Option<i64>) -> Fold {
         let held = before.filter(|(at, _)| *at >= window.from - CARRY_S);
         Fold {
@@ -168,7 +175,7 @@ impl Fold {
         }
     }
 
-    /// The next sample; times ascend.
+    /// Adds the next sample. Samples must be in ascending order of time.
     pub fn take(&mut self, at: i64, value: f64) {
         if at < self.at || at > self.window.end() || at >= self.window.to {
             return;
@@ -183,7 +190,7 @@ impl Fold {
         }
     }
 
-    /// Counts what is held up to a time.
+    /// Aggregates the current value up to the time `until`.
     fn hold(&mut self, until: i64) {
         if let Some((since, value)) = self.held {
             let silent = self.interval_s.map_or(i64::MAX, |interval| since + COMPRESSED_S + 2 * interval);
@@ -211,7 +218,8 @@ impl Fold {
         self.graph.parts.extend(since.map(|from| Point { from, to: self.at, min, mean, max }));
     }
 
-    /// The graph. `after`: the first sample at or after the window's end; it is the value there if it came within an interval.
+    /// Returns the finished graph. `after` is the first sample at or after the window's end; it is used as
+    /// the last value if it arrived within one interval.
     pub fn end(mut self, after: Option<(i64, f64)>) -> Graph {
         self.hold(self.window.end());
         self.close();
@@ -230,7 +238,7 @@ impl Fold {
     }
 }
 
-/// Number of samples in each part up to now: what a graph shows of texts.
+/// Builds the graph of a text module: the number of samples in each bucket up to now.
 #[derive(Debug)]
 pub struct Count {
     window: Window,
@@ -238,14 +246,14 @@ pub struct Count {
 }
 
 impl Count {
-    /// Nothing counted yet.
+    /// Creates a builder with all counts at zero.
     pub fn new(window: Window) -> Count {
         let parts =
             if window.now < window.from { 0 } else { window.part(window.end().min(window.to - 1)) + 1 };
         Count { window, found: vec![0; usize::try_from(parts).unwrap_or(0)] }
     }
 
-    /// A sample of this time.
+    /// Counts a sample at this time.
     pub fn take(&mut self, at: i64) {
         if at >= self.window.from
             && at < self.window.to
@@ -256,7 +264,7 @@ impl Count {
         }
     }
 
-    /// A point for each part.
+    /// Returns the finished graph, with one point per bucket.
     pub fn end(self) -> Graph {
         let window = self.window;
         let point = |(part, found): (i64, &u32)| {
@@ -266,8 +274,9 @@ impl Count {
     }
 }
 
-/// When a module was unknown: by its state events (time, type; ascending, those before the window say how it begins), and
-/// where it was silent. Events are kept for days, samples for years.
+/// Returns the periods in which a module was unknown. They are derived from its status events (time and type,
+/// ascending; those before the window give the initial status) and from the gaps in its data, because events
+/// are retained for days but samples for years.
 pub fn unknown(events: &[(i64, String)], silent: &[(i64, i64)], (from, to): (i64, i64)) -> Vec<(i64, i64)> {
     let mut spans = silent.to_vec();
     let mut since = None;

@@ -1,47 +1,50 @@
-//! What an agent's files say of it beyond its settings, and what in them could not be used.
+//! Additional information from an agent's reports, and remarks on the parts of them that could not be used.
 
 use crate::ModuleId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
-/// Remarks kept of one agent: a file with a fault in each module says enough with these.
+/// Maximum remarks per agent. That is enough to diagnose a report with an error in every module.
 const REMARKS: usize = 200;
-/// Logs and inventories come only now and then, so an unsupported section is shown for this long after its last report.
+/// Days for which an unsupported section is shown after its last report. Logs and inventories arrive only
+/// occasionally.
 const UNSUPPORTED_DAYS: i64 = 7;
 const MAX_UNSUPPORTED: usize = 16;
 
-/// Stored as JSON (`tagent_info.info`): fields are added, never changed.
+/// Information from an agent's reports. Stored as JSON (`tagent_info.info`): fields may be added but never
+/// changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AgentInfo {
-    /// Addresses besides the main one.
+    /// Addresses other than the main one.
     pub addresses: Vec<String>,
-    /// Custom fields: name, value.
+    /// Custom fields, as (name, value).
     pub fields: Vec<(String, String)>,
-    /// Modules that stand under another one: module, parent.
+    /// Modules that have a parent module, as (module, parent).
     pub parents: Vec<(ModuleId, ModuleId)>,
-    /// Seconds that the agent's clock is behind; negative = ahead; 0 = less than an interval.
+    /// Seconds by which the agent's clock is behind; negative = ahead; 0 = less than one interval.
     pub clock_behind_s: i64,
-    /// What in its files could not be used, or is doubtful.
+    /// Remarks on unusable or questionable parts of the agent's reports.
     pub remarks: Vec<Remark>,
-    /// Sections of its reports that are not supported: element name, and the day (since 1970) on which it last came.
+    /// Unsupported report sections: the element name, and the day (since 1970) on which it was last received.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unsupported: BTreeMap<String, i64>,
 }
 
-/// One thing that the owner of an agent should know.
+/// A warning about an agent's reports, for the agent's administrator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remark {
-    /// Name of the module; empty = the agent itself.
+    /// The module's name; empty = the agent itself.
     pub module: String,
-    /// What it is about, in one word: the same again is no news.
+    /// A short key for the subject. Remarks with the same module and key are duplicates.
     pub about: String,
-    /// A sentence.
+    /// The message.
     pub text: String,
 }
 
 impl AgentInfo {
-    /// Records the unsupported sections of a report and returns a remark for each one that came recently.
+    /// Records the unsupported sections of a report, and returns a remark for each section that was received
+    /// recently.
     pub fn record_unsupported(&mut self, sections: &[String], now: i64) -> Vec<Remark> {
         let today = now.div_euclid(86_400);
         self.unsupported.retain(|_, day| today - *day <= UNSUPPORTED_DAYS);
@@ -67,7 +70,7 @@ impl AgentInfo {
         self.unsupported.keys().map(remark).collect()
     }
 
-    /// Takes over what a file says of modules' parents; 0 = it has none any more.
+    /// Updates the modules' parents from a report. Parent 0 removes the parent.
     pub fn set_parents(&mut self, said: &[(ModuleId, ModuleId)]) {
         if said.is_empty() {
             return;
@@ -79,7 +82,8 @@ impl AgentInfo {
         self.parents.dedup();
     }
 
-    /// Takes over what was found in a file, where these remarks were looked after again. Gives back what is new.
+    /// Replaces the remarks that `was_rechecked` selects with those found in a report. Returns the remarks
+    /// that are new.
     pub fn renew(&mut self, looked_at: impl Fn(&Remark) -> bool, mut found: Vec<Remark>) -> Vec<Remark> {
         found.truncate(REMARKS);
         let same = |a: &Remark, b: &Remark| a.module == b.module && a.about == b.about;
@@ -90,14 +94,14 @@ impl AgentInfo {
                 new.push(remark);
             }
         }
-        // What finds no room is not told either: it would be new with each file.
+        // Remarks over the limit are not returned either, because they would be new with every report.
         new.truncate(REMARKS.saturating_sub(self.remarks.len()));
         self.remarks.extend(new.iter().cloned());
         new
     }
 }
 
-/// A name as it is compared: without blanks around it and without letter case.
+/// Normalises a name for comparison: trimmed and in lower case.
 pub fn plain_name(name: &str) -> String {
     name.trim().to_lowercase()
 }
@@ -124,7 +128,7 @@ mod tests {
         let (odd, late) = (remark("disk", "odd"), remark("", "no time"));
         assert_eq!(info.renew(|_| true, vec![odd.clone(), late.clone()]), [odd.clone(), late.clone()]);
         assert_eq!(info.renew(|_| true, vec![odd.clone(), late]), []);
-        // The next file does not speak of the disk; then one does, and all is well.
+        // The next report omits the disk; the one after it includes the disk and is valid.
         assert_eq!(info.renew(|old| old.module != "disk", Vec::new()), []);
         assert_eq!(info.remarks, [odd]);
         info.renew(|_| true, Vec::new());

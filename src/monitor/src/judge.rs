@@ -1,8 +1,8 @@
-//! From a value to a raw state (docs/monitoring.md, "Thresholds").
+//! Evaluates a value against a module's thresholds to get its raw status (docs/monitoring.md, "Thresholds").
 
 use crate::{Kind, Module, Status, Threshold};
 
-/// Words of a `<status>` tag that count, in any case.
+/// Parses the content of a `<status>` tag, ignoring letter case. Returns `None` for unsupported values.
 pub fn status_from_word(word: &str) -> Option<Status> {
     match word.trim().to_ascii_uppercase().as_str() {
         "CRITICAL" => Some(Status::Critical),
@@ -12,10 +12,10 @@ pub fn status_from_word(word: &str) -> Option<Status> {
     }
 }
 
-/// Raw state of a cleaned value. `previous` is the text of the state row before this sample.
+/// Returns the raw status of a normalised value. `previous` is the value in the state row before this sample.
 ///
 /// # Errors
-/// In words, when a pattern that decides is not understood: nobody knows the state then.
+/// If a pattern that is needed for the decision cannot be evaluated, so that the status is unknown.
 pub(crate) fn judge(
     module: &Module,
     text: &str,

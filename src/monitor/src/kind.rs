@@ -1,23 +1,24 @@
-//! Module types: their ids, names and what follows from a name (docs/monitoring.md, "Module types").
+//! Module types: their ids, their names, and the properties derived from the names (docs/monitoring.md,
+//! "Module types").
 
-/// Id of a module type as in `ttype_module`.
+/// The id of a module type (`ttype_module`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct ModuleType(u16);
 
-/// How values of a type are read, judged and stored.
+/// How the values of a module type are parsed, evaluated and stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A number as it stands.
+    /// A plain number.
     Numeric,
     /// A number whose default critical range is `[0, 1)`.
     Boolean,
     /// Text.
     Text,
-    /// Rate per second of a counter.
+    /// The per-second rate of a counter.
     Rate,
-    /// Difference of a counter between two samples.
+    /// The difference between two consecutive readings of a counter.
     Difference,
-    /// Severity of a log line.
+    /// The severity of a log line.
     Log,
 }
 
@@ -58,39 +59,39 @@ const TYPES: &[(u16, &str, &str)] = &[
 ];
 
 impl ModuleType {
-    /// `generic_data`, the type of a module that names none.
+    /// `generic_data`, the default type.
     pub const GENERIC_DATA: ModuleType = ModuleType(1);
     /// `generic_proc`: 0 is critical.
     pub const GENERIC_PROC: ModuleType = ModuleType(2);
-    /// `keep_alive`, fed by the server itself.
+    /// `keep_alive`, whose values the server generates.
     pub const KEEP_ALIVE: ModuleType = ModuleType(100);
 
-    /// All known types: (type, name, description).
+    /// Returns all known types as (type, name, description).
     pub fn all() -> impl Iterator<Item = (ModuleType, &'static str, &'static str)> {
         TYPES.iter().map(|(id, name, description)| (ModuleType(*id), *name, *description))
     }
 
-    /// The type with this id.
+    /// Returns the type with this id.
     pub fn from_id(id: u16) -> Option<ModuleType> {
         TYPES.iter().any(|t| t.0 == id).then_some(ModuleType(id))
     }
 
-    /// The type with this name, in any letter case, blanks around it aside.
+    /// Returns the type with this name, ignoring letter case and surrounding whitespace.
     pub fn from_name(name: &str) -> Option<ModuleType> {
         TYPES.iter().find(|t| t.1.eq_ignore_ascii_case(name.trim())).map(|t| ModuleType(t.0))
     }
 
-    /// Id as in `ttype_module`.
+    /// Returns the id in `ttype_module`.
     pub fn id(self) -> u16 {
         self.0
     }
 
-    /// Name as in data files.
+    /// Returns the name used in agent reports.
     pub fn name(self) -> &'static str {
         TYPES.iter().find(|t| t.0 == self.0).map_or("generic_data", |t| t.1)
     }
 
-    /// What its name makes of it.
+    /// Returns the kind of values, which is derived from the type's name.
     pub fn kind(self) -> Kind {
         let name = self.name();
         match name {
@@ -104,12 +105,14 @@ impl ModuleType {
         }
     }
 
-    /// Values come when they come: no unknown detection, every sample is stored.
+    /// Returns whether values arrive at irregular times. Such modules have no unknown detection, and every
+    /// sample is stored.
     pub fn is_async(self) -> bool {
         self.name().starts_with("async")
     }
 
-    /// A network check has such a type. The values of a script may have it, too: see [`crate::Module::is_check`].
+    /// Returns whether this is a network check type. Modules fed by a script may also have such a type: see
+    /// [`crate::Module::is_check`].
     pub fn is_network(self) -> bool {
         matches!(self.0, 6..=18)
     }

@@ -1,7 +1,9 @@
-//! The monitoring model and its rules: what a value means, when a state changes, what is stored, what is due.
+//! The monitoring model and its rules: evaluating values, changing states, deciding what to store, and
+//! scheduling checks.
 //!
-//! Invariant: no clock, socket, SQL, randomness or task in this crate. Everything takes `now` and inputs, and returns
-//! outcomes. Replaying samples, settings and times gives the same states and events.
+//! Invariant: this crate uses no clock, socket, SQL, randomness or task. Functions take `now` and their
+//! inputs, and return outcomes. Replaying the same samples, settings and times yields the same states and
+//! events.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 

@@ -1,21 +1,22 @@
-//! Limits as people type them: `90`, `90%`, `> 90`, `23,5` (docs/monitoring.md, "Limits as typed").
+//! Parses threshold bounds as users write them: `90`, `90%`, `> 90`, `23,5` (docs/monitoring.md,
+//! "Thresholds").
 
 use crate::parse_number;
 
-/// Which end of a range a limit is.
+/// One of the two bounds of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// `min_warning`, `min_critical`: the range begins here.
+    /// The lower bound: `min_warning`, `min_critical`.
     Lower,
-    /// `max_warning`, `max_critical`: it ends here.
+    /// The upper bound: `max_warning`, `max_critical`.
     Upper,
 }
 
-/// The number that a typed limit stands for. A sign of comparison has to fit the end, a unit may follow the number when
-/// it is `%` or the module's own.
+/// Parses a threshold bound. A comparison operator must fit the bound. The number may be followed by `%` or
+/// the module's unit.
 ///
 /// # Errors
-/// In words, when there is no single way to understand it.
+/// If the input is not a number, or its operator contradicts the bound.
 pub fn limit(typed: &str, end: End, unit: &str) -> Result<f64, String> {
     let text = typed.trim();
     let bare = text.trim_start_matches(['<', '>', '=', '≤', '≥']);
@@ -25,8 +26,8 @@ pub fn limit(typed: &str, end: End, unit: &str) -> Result<f64, String> {
         End::Upper => !sign.contains(['>', '≥']),
     };
     if !fits {
-        let side = if end == End::Lower { "begins" } else { "ends" };
-        return Err(format!("{typed:?} is not understood where the range {side}; write the number alone"));
+        let side = if end == End::Lower { "lower" } else { "upper" };
+        return Err(format!("{typed:?} is not valid as the {side} bound of a range; enter only the number"));
     }
     let bare = bare.trim();
     let unit = unit.trim();
@@ -34,10 +35,10 @@ pub fn limit(typed: &str, end: End, unit: &str) -> Result<f64, String> {
         .into_iter()
         .flatten()
         .find_map(|text| parse_number(text.trim_end_matches(['\u{a0}', '\u{202f}'])));
-    number.ok_or_else(|| format!("{typed:?} is not a number; write the number alone, such as 90 or 23.5"))
+    number.ok_or_else(|| format!("{typed:?} is not a number; enter only the number, such as 90 or 23.5"))
 }
 
-/// Whether version 0.1.0 read this limit: what it could not read it stored as 0.
+/// Returns whether version 0.1.0 could parse this bound. It stored unparsable bounds as 0.
 pub fn was_read_before(typed: &str) -> bool {
     typed.trim().replacen(',', ".", 1).parse::<f64>().is_ok_and(f64::is_finite)
 }

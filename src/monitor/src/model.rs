@@ -1,4 +1,4 @@
-//! The nouns: agents, modules, their settings, the state of a module, samples, events.
+//! The core data model: agents, modules, their settings, module state, samples and events.
 
 use crate::{ModuleType, Pattern, Shard};
 use serde::{Deserialize, Serialize};
@@ -20,32 +20,32 @@ id!(/// Id of a module (`tagent_module.id_agent_module`).
 id!(/// Id of a group (`tgroup.id_group`).
     GroupId);
 
-/// State of a module, and what an agent or a group shows; numbers as in `tagent_status.status`.
+/// The status of a module, an agent or a group. The numbers are those in `tagent_status.status`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// Within its thresholds.
+    /// No threshold is breached.
     Normal = 0,
-    /// In its critical range.
+    /// The value is in the critical range.
     Critical = 1,
-    /// In its warning range.
+    /// The value is in the warning range.
     Warning = 2,
-    /// Silent for longer than twice its interval.
+    /// No data for more than twice the module's interval.
     Unknown = 3,
-    /// Never had a value.
+    /// No value has been received yet.
     #[default]
     NotInit = 4,
 }
 
 impl Status {
-    /// By number as stored.
+    /// Converts a stored status number.
     pub fn from_number(number: u8) -> Option<Status> {
         [Status::Normal, Status::Critical, Status::Warning, Status::Unknown, Status::NotInit]
             .into_iter()
             .find(|s| *s as u8 == number)
     }
-    /// The word people see.
+    /// Returns the status name.
     pub fn word(self) -> &'static str {
         match self {
             Status::Normal => "normal",
@@ -57,45 +57,45 @@ impl Status {
     }
 }
 
-/// What a data file may change of an agent (`tagent.mode`).
+/// What a report may change in its agent (`tagent.mode`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum AgentMode {
-    /// Nothing; modules come only with the file that creates the agent.
+    /// Nothing. Modules are created only by the report that creates the agent.
     Normal = 0,
-    /// Modules and addresses are learnt.
+    /// New modules and addresses are added from reports.
     #[default]
     Learning = 1,
-    /// Learning, and disabled when all is silent.
+    /// Like `Learning`, and the agent is disabled when it stops reporting.
     AutoDisable = 2,
 }
 
-/// A monitored element.
+/// A monitored host or device.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Agent {
-    /// Id; 0 = not stored yet.
+    /// The agent's id; 0 = not stored yet.
     pub id: AgentId,
-    /// Identity, case-sensitive, never changes.
+    /// The case-sensitive name that identifies the agent. It never changes.
     pub name: String,
-    /// Name shown.
+    /// The display name.
     pub alias: String,
-    /// Main address; may be empty.
+    /// The main address; may be empty.
     pub address: String,
-    /// Group.
+    /// The agent's group.
     pub group: GroupId,
     /// Interval in seconds.
     pub interval_s: u32,
-    /// What files may change.
+    /// What reports may change.
     pub mode: AgentMode,
-    /// Takes no data.
+    /// Whether the agent is disabled and accepts no data.
     pub disabled: bool,
-    /// No events, no alerts.
+    /// Whether events and alerts are muted.
     pub quiet: bool,
-    /// Its alerts are held back while those of its parent say that one is broken.
+    /// Whether the agent's alerts are suppressed while its parent has a fired critical alert.
     pub cascade_protection: bool,
-    /// No unknown detection.
+    /// Whether unknown detection is disabled.
     pub ignore_unknown: bool,
-    /// The main address is not taken from files.
+    /// Whether the main address is fixed rather than taken from reports.
     pub fixed_ip: bool,
     /// Operating system (`tconfig_os.id_os`).
     pub os: u16,
@@ -103,56 +103,56 @@ pub struct Agent {
     pub os_version: String,
     /// Version of the software agent.
     pub agent_version: String,
-    /// Free text (`tagent.comments`).
+    /// Free-text description (`tagent.comments`).
     pub comments: String,
-    /// Operator's own id.
+    /// A custom id set by the operator.
     pub custom_id: String,
-    /// Parent, 0 = none.
+    /// The parent agent; 0 = none.
     pub parent: AgentId,
-    /// Offset of its clock in hours.
+    /// Offset of the agent's clock, in hours.
     pub timezone_offset_h: i8,
-    /// Unix seconds, server clock, of the last contact; 0 = never.
+    /// Time of the last contact by the server's clock, in Unix seconds; 0 = never.
     pub last_contact: i64,
-    /// Unix seconds of the last contact by the agent's own clock; 0 = never.
+    /// Time of the last contact by the agent's clock, in Unix seconds; 0 = never.
     pub last_remote_contact: i64,
 }
 
 impl Agent {
-    /// Its shard.
+    /// Returns the agent's shard.
     pub fn shard(&self) -> Shard {
         Shard::of_agent(&self.name)
     }
 }
 
-/// A warning or critical range.
+/// A warning or critical threshold.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Threshold {
-    /// Lower limit (inclusive).
+    /// Lower bound (inclusive).
     pub min: f64,
-    /// Upper limit (exclusive); below `min` = open upwards; equal = off.
+    /// Upper bound (exclusive). Less than `min` = no upper bound; equal to `min` = off.
     pub max: f64,
     /// Regular expression for text types; empty = off.
     pub text: Pattern,
-    /// Outside instead of inside.
+    /// Whether the threshold matches outside the range instead of inside.
     pub inverse: bool,
-    /// Limits are percentages of the previous value.
+    /// Whether the bounds are percentages of the previous value.
     pub percentage: bool,
 }
 
-/// Flip-flop settings: how many equal samples make a change.
+/// Flip-flop settings: how many consecutive samples a status change requires.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FlipFlop {
-    /// `min_ff_event`: a change needs one sample more than this.
+    /// `min_ff_event`: a status change requires one sample more than this.
     pub limit: u32,
-    /// `each_ff`: the limits below are used instead.
+    /// `each_ff`: whether the per-status limits below are used instead of `limit`.
     pub each: bool,
-    /// Limit towards normal.
+    /// Limit for a change to normal.
     pub normal: u32,
-    /// Limit towards warning.
+    /// Limit for a change to warning.
     pub warning: u32,
-    /// Limit towards critical.
+    /// Limit for a change to critical.
     pub critical: u32,
-    /// `ff_type` 1: counters are kept over changes.
+    /// `ff_type` 1: whether the counters are preserved when the raw status changes.
     pub keep_counters: bool,
     /// `ff_timeout` in seconds, asynchronous types only; 0 = none.
     pub timeout_s: u32,
@@ -163,193 +163,196 @@ pub struct FlipFlop {
 /// Settings of a module (`tagent_module`).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Module {
-    /// Id; 0 = not stored yet.
+    /// The module's id; 0 = not stored yet.
     pub id: ModuleId,
-    /// Agent.
+    /// The module's agent.
     pub agent: AgentId,
-    /// Place in the agent's contact row (`tagent_contact.seen`), given at creation, never used again.
+    /// Position in the agent's contact row (`tagent_contact.seen`). Assigned at creation and never reused.
     pub position: u16,
-    /// Unique within the agent.
+    /// The name, unique within the agent.
     pub name: String,
-    /// Type.
+    /// The module type.
     pub module_type: ModuleType,
-    /// Free text.
+    /// Free-text description.
     pub description: String,
-    /// Tags of a file that nothing else takes, as text.
+    /// Report tags that map to no other field, as text.
     pub extended_info: String,
-    /// Seconds; 0 = the agent's.
+    /// Interval in seconds; 0 = the agent's interval.
     pub interval_s: u32,
-    /// Five-field pattern (`cron_interval`); empty = none.
+    /// Five-field cron pattern (`cron_interval`); empty = none.
     pub cron: String,
-    /// Lowest accepted value after post-processing; `max = min`: no limit (docs/monitoring.md, "Limits").
+    /// Minimum of the valid range, applied after post-processing; `max = min` = no range
+    /// (docs/monitoring.md).
     pub min: i64,
-    /// Highest accepted value.
+    /// Maximum of the valid range.
     pub max: i64,
-    /// Multiplier; 0 = 1.
+    /// Multiplier for values; 0 is treated as 1.
     pub post_process: f64,
-    /// Warning range.
+    /// Warning threshold.
     pub warning: Threshold,
-    /// Critical range.
+    /// Critical threshold.
     pub critical: Threshold,
-    /// Samples of warning after which it becomes critical; 0 = never.
+    /// Number of warning samples after which the status escalates to critical; 0 = never.
     pub warning_time: u32,
-    /// Flip-flop.
+    /// Flip-flop settings.
     pub flip_flop: FlipFlop,
-    /// Samples are stored (else only the state).
+    /// Whether samples are stored. Otherwise only the current state is.
     pub history_data: bool,
-    /// Neither data nor checks.
+    /// Whether the module is disabled: it accepts no data and runs no checks.
     pub disabled: bool,
-    /// No events, no alerts.
+    /// Whether events and alerts are muted.
     pub quiet: bool,
-    /// No unknown detection.
+    /// Whether unknown detection is disabled.
     pub ignore_unknown: bool,
-    /// Event types that are not produced, by name (`disabled_types_event`).
+    /// Names of the event types that are not generated (`disabled_types_event`).
     pub disabled_events: Vec<String>,
-    /// For display.
+    /// The unit displayed with values.
     pub unit: String,
-    /// Operator's own id.
+    /// A custom id set by the operator.
     pub custom_id: String,
-    /// Module group, 0 = none.
+    /// The module group; 0 = none.
     pub module_group: u32,
-    /// Texts shown with an event.
+    /// Instructions shown with a critical event.
     pub critical_instructions: String,
-    /// Texts shown with an event.
+    /// Instructions shown with a warning event.
     pub warning_instructions: String,
-    /// Texts shown with an event.
+    /// Instructions shown with an unknown event.
     pub unknown_instructions: String,
-    /// What the network server needs; `None` for data modules.
+    /// The check that the network server runs; `None` for data modules.
     pub check: Option<Check>,
 }
 
 /// A network check (`ip_target`, `tcp_*`, `snmp_*` columns).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Check {
-    /// Host name or address; empty or `auto` = the agent's main address.
+    /// Host name or IP address; empty or `auto` = the agent's main address.
     pub target: String,
-    /// Port of TCP, UDP, SNMP; 0 = default of the kind.
+    /// TCP, UDP or SNMP port; 0 = the default for the check type.
     pub port: u16,
-    /// What is sent (`|` separates exchanges, `\|` does not, `^M` = CR LF); SNMP: version 1, 2 or 2c.
+    /// The data to send (`|` separates exchanges, `\|` does not, `^M` = CR LF). For SNMP: the version, 1, 2
+    /// or 2c.
     pub send: String,
-    /// What is expected (regular expression; where several texts are sent, one for each); empty = connection is enough.
+    /// The expected response as a regular expression, one per exchange; empty = a successful connection is
+    /// enough.
     pub expect: String,
     /// SNMP community.
     pub community: String,
-    /// SNMP object.
+    /// SNMP OID.
     pub oid: String,
-    /// Seconds; 0 = the server's setting.
+    /// Timeout in seconds; 0 = the server's setting.
     pub timeout_s: u32,
-    /// Tries in all; of ICMP: packets. 0 = the server's setting.
+    /// Total number of attempts, or of packets for ICMP; 0 = the server's setting.
     pub retries: u32,
-    /// `flag`: run once, as soon as possible.
+    /// `flag`: whether to run the check once, as soon as possible.
     pub forced: bool,
 }
 
-/// State of a module between two samples (`tmodule_state` and the module's place in `tagent_contact`).
+/// State of a module between two samples (`tmodule_state` and the module's position in `tagent_contact`).
 ///
-/// Times are Unix seconds. `last_status` is the last *raw* state, `last_try` the time of the last *stored* sample
-/// (docs/monitoring.md, "State of a module").
+/// Times are Unix seconds. `last_status` is the last *raw* status, and `last_try` is the time of the last
+/// *stored* sample (docs/monitoring.md, "State of a module").
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ModuleState {
-    /// Last value, cleaned: numbers with five decimals.
+    /// The last value, normalised: numbers have five decimals.
     pub data: String,
-    /// Accepted state.
+    /// The accepted status.
     pub status: Status,
-    /// Accepted state, not touched by unknown detection.
+    /// The accepted status, unaffected by unknown detection.
     pub known_status: Status,
-    /// Raw state of the last sample (3 after unknown detection).
+    /// The raw status of the last sample, or unknown (3) after unknown detection.
     pub last_status: Status,
-    /// Raw state of the last sample, not touched by unknown detection.
+    /// The raw status of the last sample, unaffected by unknown detection.
     pub last_known_status: Status,
     /// Flip-flop counter.
     pub status_changes: u32,
-    /// Server clock of the last accepted sample.
+    /// Server time at which the last sample was accepted.
     pub utimestamp: i64,
     /// Time of the last accepted sample (text column `timestamp`).
     pub timestamp: i64,
-    /// Sample time of the last accepted sample, or server clock of a refused one.
+    /// Time of the last accepted sample, or the server time at which a sample was rejected.
     pub last_execution_try: i64,
     /// Time of the last stored sample.
     pub last_try: i64,
     /// Seconds until the next execution.
     pub current_interval: u32,
-    /// Start of the current raw state (asynchronous types with `ff_timeout`).
+    /// When the current raw status began (asynchronous types with `ff_timeout`).
     pub ff_start_utimestamp: i64,
-    /// Counters of `ff_type` 1.
+    /// Count of normal samples, for `ff_type` 1.
     pub ff_normal: u32,
-    /// Counters of `ff_type` 1.
+    /// Count of warning samples, for `ff_type` 1.
     pub ff_warning: u32,
-    /// Counters of `ff_type` 1.
+    /// Count of critical samples, for `ff_type` 1.
     pub ff_critical: u32,
-    /// When the accepted state last changed, server clock.
+    /// Server time of the last change of the accepted status.
     pub last_status_change: i64,
-    /// When unknown detection last touched it.
+    /// When unknown detection last changed this state.
     pub last_unknown_update: i64,
-    /// Samples of lasting warning.
+    /// Number of consecutive warning samples, for escalation to critical.
     pub warning_count: u32,
-    /// What the last value or check has to say: why it was refused or failed, is not understood, or took too long.
+    /// Why the last value or check was rejected, failed, could not be evaluated or timed out.
     pub last_error: String,
-    /// Newest recorded slot (network checks); a result for this slot or an older one is not recorded again.
+    /// Newest recorded slot of a network check. A result for this slot or an older one is a duplicate.
     pub last_slot: i64,
-    /// Base of rate and difference types: (raw value, time).
+    /// The counter base of rate and difference types, as (raw value, time).
     pub increment: Option<(f64, i64)>,
 }
 
-/// A value that goes into `tagent_data` or `tagent_data_string`.
+/// A value that is stored in `tagent_data` or `tagent_data_string`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Value {
-    /// Numeric, boolean, rate, difference.
+    /// A numeric, boolean, rate or difference value.
     Number(f64),
-    /// Text.
+    /// A text value.
     Text(String),
 }
 
-/// A value that came in, before any rule.
+/// A raw value as received, before any processing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
-    /// Its time, Unix seconds (network checks: the slot).
+    /// The reading's time in Unix seconds. For network checks, the slot.
     pub time: i64,
-    /// The text as delivered.
+    /// The text as received.
     pub raw: String,
-    /// State given with the value (`<status>` of a data file).
+    /// The status supplied with the value (`<status>` in a report).
     pub given_status: Option<Status>,
 }
 
-/// What an event is about (`tevent.event_type`), names as stored.
+/// The type of an event, with the names stored in `tevent.event_type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventType {
-    /// Silent for too long.
+    /// The module became unknown because no data arrived.
     GoingUnknown,
-    /// Any state to critical.
+    /// The status changed to critical.
     GoingUpCritical,
-    /// Normal or unknown to warning.
+    /// The status changed from normal or unknown to warning.
     GoingUpWarning,
-    /// Critical to warning.
+    /// The status changed from critical to warning.
     GoingDownWarning,
-    /// Back to normal.
+    /// The status returned to normal.
     GoingDownNormal,
     /// An agent was created.
     NewAgent,
-    /// Of the product itself.
+    /// An event about Elpis itself.
     System,
-    /// A file or a setting could not be used.
+    /// A report or a setting could not be used.
     Error,
-    /// A recorded change of settings.
+    /// Settings were changed.
     ConfigurationChange,
     /// An operator validated an alert.
     AlertManualValidation,
     /// An alert fired.
     AlertFired,
-    /// Its trouble is over, and people were told.
+    /// An alert recovered, and its recipients were notified.
     AlertRecovered,
-    /// Its trouble is over.
+    /// An alert ended without a recovery.
     AlertCeased,
-    /// It would have fired, and nobody is told.
+    /// An alert was suppressed, so no notification was sent.
     AlertHeld,
 }
 
 impl EventType {
-    /// Name as stored.
+    /// Returns the stored name.
     pub fn name(self) -> &'static str {
         match self {
             EventType::GoingUnknown => "going_unknown",
@@ -370,10 +373,10 @@ impl EventType {
     }
 }
 
-/// How bad an event is; numbers as stored (0 maintenance to 6 major).
+/// The severity of an event, with the stored numbers (0 = maintenance to 6 = major).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
-#[allow(missing_docs)] // the words say it
+#[allow(missing_docs)] // self-explanatory
 pub enum Severity {
     Maintenance = 0,
     Informational = 1,
@@ -387,26 +390,26 @@ pub enum Severity {
 /// An event to be recorded (`tevent`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// Agent, 0 = none.
+    /// The agent; 0 = none.
     pub agent: AgentId,
-    /// Module, 0 = none.
+    /// The module; 0 = none.
     pub module: ModuleId,
-    /// Group, 0 = none.
+    /// The group; 0 = none.
     pub group: GroupId,
-    /// Type.
+    /// The event type.
     pub event_type: EventType,
-    /// Severity.
+    /// The severity.
     pub severity: Severity,
-    /// One sentence.
+    /// The message, in one sentence.
     pub text: String,
-    /// Unix seconds, server clock.
+    /// Server time of the event, in Unix seconds.
     pub utimestamp: i64,
-    /// Born validated.
+    /// Whether the event is created as already validated.
     pub validated: bool,
-    /// Validates all new events of this module first (`event_auto_validation`).
+    /// Whether to validate all of the module's earlier new events first (`event_auto_validation`).
     pub validates_earlier: bool,
-    /// Value as text.
+    /// The module's value, as text.
     pub data: String,
-    /// State of the module.
+    /// The module's status.
     pub status: Status,
 }

@@ -1,4 +1,4 @@
-//! A text pattern of a threshold, as Perl reads it: compiled at its first use, then kept.
+//! Text patterns with Perl semantics, compiled on first use and then cached.
 
 use elpis_regex::{Error, Regex, escape};
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 /// The database truncates a pattern to this many characters, which would change its meaning.
 const TRUNCATED_CHARS: usize = 16_000;
 
-/// The expression as written; empty = off. Most are, and take no room. Copies share what is compiled.
+/// A regular expression; empty = off. Most patterns are off and allocate nothing. Clones share the compiled
+/// expression.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct Pattern(Option<Arc<Expression>>);
@@ -20,7 +21,7 @@ struct Expression {
 }
 
 impl Pattern {
-    /// One that ignores letter case.
+    /// Creates a case-insensitive pattern.
     pub fn in_any_case(text: String) -> Pattern {
         Pattern::new(text, true)
     }
@@ -32,20 +33,20 @@ impl Pattern {
         Pattern(Some(Arc::new(Expression { text, any_case, compiled: OnceLock::new() })))
     }
 
-    /// As written.
+    /// Returns the pattern's source text.
     pub fn as_str(&self) -> &str {
         self.0.as_ref().map_or("", |expression| &expression.text)
     }
 
-    /// Whether it is found in the text; `None` = it is off or not understood.
+    /// Returns whether the text contains the pattern, or `None` if the pattern is off or cannot be evaluated.
     pub fn is_in(&self, text: &str) -> Option<bool> {
         self.find(text).ok().flatten()
     }
 
-    /// Whether it is found in the text; `None` = it is off.
+    /// Returns whether the text contains the pattern, or `None` if the pattern is off.
     ///
     /// # Errors
-    /// In words, when it is no expression, or when it takes too many steps for this text.
+    /// If the pattern is invalid, or exceeds the step limit for this text.
     pub fn find(&self, text: &str) -> Result<Option<bool>, String> {
         let Some(expression) = &self.0 else { return Ok(None) };
         let compiled = expression.compiled().map_err(|error| expression.not_evaluated(&error))?;
@@ -53,7 +54,8 @@ impl Pattern {
         found.map(Some).map_err(|error| expression.not_evaluated(&error))
     }
 
-    /// Why it cannot be used now: it is invalid, or the step budget does not allow compiling it. `None` = it is valid, or off.
+    /// Returns why the pattern cannot be used now: it is invalid, or the step budget does not allow compiling
+    /// it. Returns `None` if it is valid or off.
     pub fn problem(&self) -> Option<&str> {
         match self.0.as_ref()?.compiled() {
             Ok(compiled) => compiled.as_ref().err().map(String::as_str),
@@ -61,21 +63,22 @@ impl Pattern {
         }
     }
 
-    /// Why it is invalid, whatever the step budget.
+    /// Returns why the pattern is invalid, regardless of the step budget.
     pub fn syntax_error(&self) -> Option<&str> {
         self.0.as_ref()?.compiled().ok()?.as_ref().err().map(String::as_str)
     }
 }
 
 impl Expression {
-    /// The outer error is transient and is not cached.
+    /// Returns the cached compilation result, compiling on first use. The outer error is transient and is not
+    /// cached.
     fn compiled(&self) -> Result<&Result<Regex, String>, Error> {
         if let Some(compiled) = self.compiled.get() {
             return Ok(compiled);
         }
         let compiled = match self.compile() {
             Ok(regex) => Ok(regex),
-            Err(Error::Invalid(why)) => Err(format!("pattern {:?} not understood: {why}", self.excerpt())),
+            Err(Error::Invalid(why)) => Err(format!("pattern {:?} is invalid: {why}", self.excerpt())),
             Err(transient) => return Err(transient),
         };
         Ok(self.compiled.get_or_init(|| compiled))
@@ -85,7 +88,7 @@ impl Expression {
         if self.text.chars().nth(TRUNCATED_CHARS - 1).is_some() {
             return Err(Error::Invalid(format!("it must have fewer than {TRUNCATED_CHARS} characters")));
         }
-        // No expression begins with `*`: whoever wrote that meant a wildcard.
+        // A regular expression cannot begin with `*`, so such a pattern is treated as a wildcard.
         let text = if self.text.starts_with('*') { wildcard(&self.text) } else { as_perl(&self.text) };
         Regex::new(&text, self.any_case)
     }
@@ -99,7 +102,7 @@ impl Expression {
     }
 }
 
-/// `*failed*` as an expression.
+/// Converts a wildcard pattern such as `*failed*` to a regular expression.
 fn wildcard(text: &str) -> String {
     let mut out = "(?s)\\A".to_owned();
     for c in text.chars() {
@@ -112,12 +115,12 @@ fn wildcard(text: &str) -> String {
     out + "\\Z"
 }
 
-/// Where Perl and the engine differ: `$` also stands before a line end at the end of the text, `\<`, `\>` and a bracket
-/// inside a class are plain characters, `\h` is a blank.
+/// Translates the syntax in which Perl and the regex engine differ: `$` also matches before a final newline;
+/// `\<`, `\>` and a bracket inside a class are literals; `\h` matches a space or tab.
 fn as_perl(text: &str) -> String {
     let lines = text.contains("(?m") || text.contains("(?sm") || text.contains("(?im");
     let mut out = String::with_capacity(text.len() + 8);
-    // Inside [ ]: characters since its begin.
+    // Inside a character class: the number of characters since its start.
     let mut class: Option<usize> = None;
     let mut letters = text.chars().peekable();
     while let Some(c) = letters.next() {
@@ -138,14 +141,14 @@ fn as_perl(text: &str) -> String {
                 }
             }
             ('[', Some(_)) if letters.peek() != Some(&':') => out.push_str("\\["),
-            // The first one is a member.
+            // As the first character of a class, `]` is a literal.
             (']', Some(0)) => out.push_str("\\]"),
             (']', Some(_)) => {
                 class = None;
                 out.push(']');
             }
             (':', Some(_)) if letters.peek() == Some(&']') => {
-                // The end of [:name:], or two plain members.
+                // Either the end of `[:name:]`, or a literal colon before the end of the class.
                 out.push(':');
                 if out.rfind("[:").is_some_and(|from| {
                     out[from + 2..].chars().all(|c| c.is_ascii_alphabetic() || c == ':' || c == '^')
@@ -218,7 +221,7 @@ mod tests {
         assert_eq!(find("", "a"), Ok(None));
         for bad in ["(", "[abc", "a{1000000}", "+a"] {
             let why = find(bad, "a").unwrap_err();
-            assert!(why.contains("not understood") && why.contains(bad), "{why}");
+            assert!(why.contains("is invalid") && why.contains(bad), "{why}");
             let pattern = Pattern::from(bad.to_owned());
             assert_eq!((pattern.is_in("a"), pattern.problem()), (None, Some(why.as_str())));
         }

@@ -1,4 +1,5 @@
-//! What one sample does to a module (docs/monitoring.md, "State of a module", "Time of a sample", "Stored samples").
+//! Applies a sample to a module's state (docs/monitoring.md, "State of a module", "Time of a sample", "Stored
+//! samples").
 
 use crate::clean::{Cleaned, clean};
 use crate::event::state_event;
@@ -9,33 +10,35 @@ use crate::{
 /// Seconds after which an unchanged value is stored again.
 pub(crate) const KEEP_FOR_S: i64 = 86_400;
 
-/// Everything that follows from one sample or one look at the clock.
+/// The result of processing one sample or one unknown-detection check.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// The state afterwards.
+    /// The new state.
     pub state: ModuleState,
-    /// Sample row to store.
+    /// The sample row to store.
     pub row: Option<(i64, Value)>,
-    /// `state.increment` is new (`tagent_data_inc`).
+    /// Whether `state.increment` has changed (`tagent_data_inc`).
     pub increment_changed: bool,
-    /// Events, in order.
+    /// The events to record, in order.
     pub events: Vec<Event>,
-    /// Why the value was refused.
+    /// Why the value was rejected.
     pub refused: Option<String>,
-    /// Accepted state before and after, when it changed.
+    /// The old and new accepted status, if it changed.
     pub changed: Option<(Status, Status)>,
-    /// `tmodule_state` must be written; otherwise the contact row says all that is new.
+    /// Whether `tmodule_state` must be written. Otherwise the contact row holds all changes.
     pub state_row_changed: bool,
-    /// Of that row only the value and the time of the last stored sample changed, and the value is a number.
+    /// Whether only the value and the time of the last stored sample changed in the state row, and the value
+    /// is a number.
     pub only_value_changed: bool,
-    /// A network result for a slot that is recorded already: nothing may be written.
+    /// Whether this is a check result for a slot that is already recorded. Nothing may be written then.
     pub duplicate: bool,
-    /// The sample is older than the newest one: it belongs into the [`Curve`](crate::Curve) and changes no state.
+    /// Whether the sample is older than the newest one. It then belongs in the
+    /// [`RecentSeries`](crate::RecentSeries) and changes no state.
     pub late: bool,
 }
 
 impl ModuleState {
-    /// State of a module that was just created.
+    /// Returns the state of a newly created module.
     pub fn new(module: &Module) -> ModuleState {
         let status = if module.module_type.is_async() { Status::Normal } else { Status::NotInit };
         ModuleState {
@@ -47,7 +50,8 @@ impl ModuleState {
         }
     }
 
-    /// Same state row, but for value and time of the last stored sample? Times that the contact row carries do not count.
+    /// Returns whether the state rows are equal except for the value and the time of the last stored sample.
+    /// Times stored in the contact row are ignored.
     fn same_but_value(&self, other: &ModuleState) -> bool {
         let ModuleState {
             data: _,
@@ -79,7 +83,7 @@ impl ModuleState {
             && [self.ff_normal, self.ff_warning, self.ff_critical] == [*ff_normal, *ff_warning, *ff_critical]
             && [self.ff_start_utimestamp, self.last_status_change, self.last_unknown_update]
                 == [*ff_start_utimestamp, *last_status_change, *last_unknown_update]
-            // Not by `==`: with AVX-512, `memcmp` is slow on the dangling pointers of empty texts.
+            // Avoids `==`: with AVX-512, `memcmp` is slow on the dangling pointers of empty strings.
             && self.last_error.bytes().eq(last_error.bytes())
     }
 
@@ -88,7 +92,7 @@ impl ModuleState {
     }
 }
 
-/// Interval of a module in seconds.
+/// Returns a module's interval in seconds, falling back to the agent's interval and then to the default.
 pub fn interval_of(agent: &Agent, module: &Module) -> u32 {
     match (module.interval_s, agent.interval_s) {
         (0, 0) => 300,
@@ -107,7 +111,7 @@ fn next_interval(agent: &Agent, module: &Module, ctx: &Context<'_>) -> u32 {
         .unwrap_or(interval)
 }
 
-/// Takes one sample in.
+/// Processes one sample.
 pub fn process(
     agent: &Agent,
     module: &Module,
@@ -136,7 +140,8 @@ pub fn process(
         Cleaned::Discarded { reason, base, .. }
             if network && state.status == Status::NotInit && !reason.is_empty() =>
         {
-            // A check whose every result is refused must not look like one that waits for its first value.
+            // A check whose results are all rejected must not look as if it were still waiting for its first
+            // value.
             let mut outcome = process_error(agent, module, state, reading.time, &reason, ctx);
             outcome.state.increment = base.or(state.increment);
             return Outcome { increment_changed: base.is_some(), ..outcome };
@@ -186,7 +191,7 @@ pub fn process(
     finish(state, next, row, increment_changed, events, ctx.now)
 }
 
-/// A value is there, and nobody can say what it means: the module is unknown until its pattern is mended.
+/// Handles a value that could not be evaluated: the module is unknown until its pattern is fixed.
 fn not_judged(
     agent: &Agent,
     module: &Module,
@@ -207,7 +212,7 @@ fn not_judged(
     finish(state, next, row, false, event.into_iter().collect(), ctx.now)
 }
 
-/// Judges the newest sample of a counter anew: a late reading before it has changed its value.
+/// Re-evaluates the newest sample of a counter after an earlier, late reading has changed its value.
 pub fn correct(
     agent: &Agent,
     module: &Module,
@@ -219,7 +224,7 @@ pub fn correct(
     let text = crate::five_decimals(number);
     let mut events = Vec::new();
     let judged = judge::judge(module, &text, Some(number), None, &state.data);
-    // The sample was counted when it came: only another judgement changes anything.
+    // The sample was already counted when it arrived, so only a different status changes anything.
     if let Some(raw) = judged.ok().filter(|raw| *raw != state.last_known_status) {
         next.status_changes = next.status_changes.saturating_sub(1);
         let raw = flip_flop::escalate(module, &mut next, raw);
@@ -250,7 +255,7 @@ pub(crate) fn finish(
         next.last_status_change = now;
     }
     let state_row_changed = row.is_some() || !next.same_row(before);
-    // The row stands, with an older sample.
+    // The state row already exists and refers to an older sample.
     let is_newer = before.last_try > 0 && next.last_try > before.last_try;
     let only_value_changed =
         is_newer && matches!(row, Some((_, Value::Number(_)))) && next.same_but_value(before);
@@ -279,7 +284,7 @@ fn discarded(
 ) -> Outcome {
     let increment_changed = base.is_some();
     next.increment = base.or(next.increment);
-    // The first sample of a counter is no error; its try has the sample's time.
+    // A counter's first sample is not an error, so the attempt gets the sample's time.
     next.last_execution_try = if reason.is_empty() { time } else { now };
     next.current_interval = interval;
     if alive {
@@ -290,7 +295,8 @@ fn discarded(
     Outcome { state: next, increment_changed, refused, state_row_changed: true, ..Outcome::default() }
 }
 
-/// A network check that brought no value (no answer, bad target): only the try is recorded.
+/// Processes a network check that produced no value (no response, invalid target). Only the attempt is
+/// recorded.
 pub fn process_error(
     agent: &Agent,
     module: &Module,
@@ -308,7 +314,8 @@ pub fn process_error(
     next.current_interval = next_interval(agent, module, ctx);
     next.last_error = reason.to_owned();
     if state.status == Status::NotInit {
-        // It has never worked, and says why: that is no check that waits for its first value.
+        // A check that has never succeeded and reports an error becomes unknown, rather than appearing to
+        // wait for its first value.
         let unknown = Status::Unknown;
         (next.status, next.last_status, next.last_unknown_update) = (unknown, unknown, ctx.now);
         let event = state_event(agent, module, state.status, unknown, true, reason, ctx);
@@ -319,10 +326,10 @@ pub fn process_error(
     Outcome { state: next, refused: Some(reason.to_owned()), state_row_changed, ..Outcome::default() }
 }
 
-/// Looks at the clock: has this module been silent for too long? `None` = nothing to do
+/// Makes a module unknown if it has sent no data for too long. Returns `None` if nothing changes
 /// (docs/monitoring.md, "Unknown").
 ///
-/// Asynchronous modules fall back to normal instead, keep-alive modules get the value 0.
+/// Asynchronous modules return to normal instead, and keep-alive modules get the value 0.
 pub fn detect_unknown(
     agent: &Agent,
     module: &Module,
@@ -346,13 +353,13 @@ pub fn detect_unknown(
     if keep_alive {
         let own = state.last_execution_try + i64::from(state.current_interval) < ctx.now;
         let reading = Reading { time: ctx.now, raw: "0".to_owned(), given_status: None };
-        // Still silent and said so: nothing new until the agent is back.
+        // If 0 is already recorded, nothing changes until the agent reports again.
         let said = state.data == "0.00000";
         return (own && !said).then(|| process(agent, module, state, &reading, ctx));
     }
     let mut next = state.clone();
     if module.module_type.is_async() {
-        // Unknown means that its pattern could not be evaluated, which silence does not resolve.
+        // Unknown here means that the pattern could not be evaluated, which missing data does not resolve.
         if matches!(state.status, Status::Normal | Status::Unknown) || !ctx.settings.async_recovery {
             return None;
         }
@@ -373,7 +380,7 @@ pub fn detect_unknown(
 }
 
 impl Module {
-    /// A module with the defaults of the schema.
+    /// Creates a module with the schema's default settings.
     pub fn with_defaults(agent: crate::AgentId, name: &str, module_type: crate::ModuleType) -> Module {
         Module {
             id: crate::ModuleId(0),
@@ -407,12 +414,13 @@ impl Module {
         }
     }
 
-    /// The network server runs it; any other module is fed by agents' files, whatever its type.
+    /// Returns whether the network server runs this module. All other modules get their data from agent
+    /// reports, whatever their type.
     pub fn is_check(&self) -> bool {
         self.check.is_some()
     }
 
-    /// Values of this module go to `tagent_data_string`.
+    /// Returns whether this module's values are stored in `tagent_data_string`.
     pub fn is_text(&self) -> bool {
         self.module_type.kind() == Kind::Text
     }

@@ -1,14 +1,15 @@
-//! Ranges as a person types them: `90..`, `..10`, `10..20`, `!10..20`, `none` (docs/monitoring.md, "Ranges as typed").
+//! Parses and formats threshold ranges: `90..`, `..10`, `10..20`, `!10..20`, `none` (docs/monitoring.md).
 
 use crate::{End, Threshold, limit};
 
 const OFF: &str = "none";
 
 impl Threshold {
-    /// What was typed for a module with this unit; `is_text`: its values are texts, and the range is a pattern.
+    /// Parses a threshold for a module with this unit. If `is_text` is set, the module has text values and
+    /// the threshold is a pattern.
     ///
     /// # Errors
-    /// In words, with what to write instead.
+    /// If the input is invalid or ambiguous. The message suggests valid syntax.
     pub fn typed(typed: &str, unit: &str, is_text: bool) -> Result<Threshold, String> {
         let text = typed.trim();
         if text.is_empty() || text.eq_ignore_ascii_case(OFF) {
@@ -27,7 +28,7 @@ impl Threshold {
         let number = |typed: &str, end| limit(typed, end, unit);
         let typed_range = if let Some((low, high)) = bare.split_once("..") {
             match (low.trim(), high.trim()) {
-                ("", "") => return Err(format!("{typed:?} has no limit; write 90.. or ..10")),
+                ("", "") => return Err(format!("{typed:?} has no bound; use 90.. or ..10")),
                 (low, "") => Threshold::from(number(low, End::Lower)?),
                 ("", high) => Threshold::below(number(high, End::Upper)?),
                 (low, high) => Threshold::between(number(low, End::Lower)?, number(high, End::Upper)?)?,
@@ -42,12 +43,12 @@ impl Threshold {
         Ok(Threshold { inverse: typed_range.inverse != inverse, ..typed_range })
     }
 
-    /// This number and more.
+    /// Returns a threshold for values of at least `min`.
     fn from(min: f64) -> Threshold {
         Threshold { min, max: if min > 0.0 { 0.0 } else { min - 1.0 }, ..Threshold::default() }
     }
 
-    /// Less than this number.
+    /// Returns a threshold for values below `max`.
     fn below(max: f64) -> Threshold {
         Threshold { inverse: true, ..Threshold::from(max) }
     }
@@ -56,10 +57,10 @@ impl Threshold {
         if min < max {
             return Ok(Threshold { min, max, ..Threshold::default() });
         }
-        Err(format!("the range ends at {max} before it begins at {min}; the lower number comes first"))
+        Err(format!("the upper bound {max} is not above the lower bound {min}; put the lower number first"))
     }
 
-    /// As it is typed: [`Threshold::typed`] reads it back.
+    /// Formats the threshold in the syntax that [`Threshold::parse`] accepts.
     pub fn shown(&self) -> String {
         let pattern = self.text.as_str();
         let not = if self.inverse { "!" } else { "" };
@@ -81,7 +82,8 @@ impl Threshold {
         }
     }
 
-    /// As a sentence goes on after "critical"; empty = off.
+    /// Describes the threshold as a phrase that follows "critical" or "warning"; empty = off.
+    /// `AlertPayload::threshold_bounds` looks for "contains" and "at once" in this text.
     pub fn in_words(&self, unit: &str) -> String {
         let pattern = self.text.as_str();
         if !pattern.is_empty() {
@@ -99,15 +101,15 @@ impl Threshold {
         match (self.min, self.max) {
             (min, max) if min == max => String::new(),
             (min, max) if max > min && self.inverse => {
-                format!("below {} or from {}", number(min), number(max))
+                format!("at < {} or ≥ {}", number(min), number(max))
             }
-            (min, max) if max > min => format!("from {} to below {}", number(min), number(max)),
+            (min, max) if max > min => format!("at ≥ {} and < {}", number(min), number(max)),
             (min, _) if self.inverse => format!("below {}", number(min)),
-            (min, _) => format!("from {}", number(min)),
+            (min, _) => format!("at ≥ {}", number(min)),
         }
     }
 
-    /// It decides something.
+    /// Returns whether a pattern or a range is set.
     pub fn is_on(&self) -> bool {
         !self.text.as_str().is_empty() || self.min != self.max
     }
@@ -128,7 +130,8 @@ fn pattern(text: &str) -> Result<Threshold, String> {
     }
 }
 
-/// `-20%`, `+30%`, `-20%+30%`: a change against the value before.
+/// Parses `-20%`, `+30%` or `-20%+30%`: a change relative to the previous value. Returns `None` if the text
+/// has another form.
 fn relative(text: &str) -> Option<Result<Threshold, String>> {
     if !text.starts_with(['+', '-']) || !text.ends_with('%') || text.contains("..") {
         return None;
@@ -138,7 +141,8 @@ fn relative(text: &str) -> Option<Result<Threshold, String>> {
         let part = part.trim_start_matches([',', ' ']);
         let number = part.get(1..).and_then(|rest| crate::parse_number(rest.trim_end_matches('%')));
         let (Some(number), Some(sign)) = (number.filter(|n| *n > 0.0), part.chars().next()) else {
-            let why = format!("{text:?} is no change; write +30% for a rise, -20% for a fall, or -20%+30%");
+            let why = format!("{text:?} is not a valid percentage change; use +30% for an increase, -20% for a decrease, \
+             or -20%+30%");
             return Some(Err(why));
         };
         *(if sign == '-' { &mut threshold.min } else { &mut threshold.max }) = number;
@@ -149,16 +153,18 @@ fn relative(text: &str) -> Option<Result<Threshold, String>> {
 fn what_instead(typed: &str, bare: &str, unit: &str) -> String {
     if bare.contains(':') {
         return format!(
-            "{typed:?} has a colon, which means the reverse in plug-ins; here 90.. is 90 and more, ..10 is below 10"
+            "{typed:?} contains a colon, but monitoring plugin ranges have the opposite meaning and \
+             are not supported; use 90.. for 90 or more, or ..10 for below 10"
         );
     }
     let number = bare.trim_start_matches(['>', '<', '=']);
     match limit(number, End::Lower, unit) {
         Ok(n) => {
-            format!("{typed:?} can mean two things; write {n}.. for {n} and more, or ..{n} for below {n}")
+            format!("{typed:?} is ambiguous; use {n}.. for {n} or more, or ..{n} for below {n}")
         }
         Err(_) => format!(
-            "{typed:?} is no range; write 90.. (90 and more), ..10 (below 10), 10..20, !10..20 or none"
+            "{typed:?} is not a valid range; use 90.. (90 or more), ..10 (below 10), 10..20, !10..20 \
+             or none"
         ),
     }
 }
@@ -170,17 +176,17 @@ mod tests {
     #[test]
     fn ranges_mean_what_they_say_and_are_shown_as_typed() {
         for (typed, shown, words) in [
-            ("90..", "90..", "from 90\u{a0}%"),
-            ("90%..", "90..", "from 90\u{a0}%"),
-            (">= 90", "90..", "from 90\u{a0}%"),
-            ("0..", "0..", "from 0\u{a0}%"),
-            ("-5..", "-5..", "from -5\u{a0}%"),
+            ("90..", "90..", "at ≥ 90\u{a0}%"),
+            ("90%..", "90..", "at ≥ 90\u{a0}%"),
+            (">= 90", "90..", "at ≥ 90\u{a0}%"),
+            ("0..", "0..", "at ≥ 0\u{a0}%"),
+            ("-5..", "-5..", "at ≥ -5\u{a0}%"),
             ("..10", "..10", "below 10\u{a0}%"),
             ("< 10,5", "..10.5", "below 10.5\u{a0}%"),
-            ("10..20", "10..20", "from 10\u{a0}% to below 20\u{a0}%"),
-            ("!10 .. 20", "!10..20", "below 10\u{a0}% or from 20\u{a0}%"),
+            ("10..20", "10..20", "at ≥ 10\u{a0}% and < 20\u{a0}%"),
+            ("!10 .. 20", "!10..20", "at < 10\u{a0}% or ≥ 20\u{a0}%"),
             ("!90..", "..90", "below 90\u{a0}%"),
-            ("!..10", "10..", "from 10\u{a0}%"),
+            ("!..10", "10..", "at ≥ 10\u{a0}%"),
             ("None", "none", ""),
             ("", "none", ""),
             ("+30%", "+30%", "when it rises by 30\u{a0}% at once"),
@@ -203,14 +209,14 @@ mod tests {
     #[test]
     fn what_is_no_range_says_what_to_write() {
         for (typed, part) in [
-            ("90", "90.. for 90 and more"),
-            ("> 90", "90.. for 90 and more"),
+            ("90", "90.. for 90 or more"),
+            ("> 90", "90.. for 90 or more"),
             ("90:", "colon"),
-            ("20..10", "the lower number comes first"),
-            ("..", "no limit"),
-            ("high", "is no range"),
+            ("20..10", "put the lower number first"),
+            ("..", "no bound"),
+            ("high", "is not a valid range"),
             ("9O..", "not a number"),
-            ("+x%", "is no change"),
+            ("+x%", "is not a valid percentage change"),
         ] {
             let why = Threshold::typed(typed, "", false).unwrap_err();
             assert!(why.contains(part), "{typed}: {why}");
@@ -224,6 +230,6 @@ mod tests {
             assert_eq!(threshold.shown(), typed);
         }
         assert!(!Threshold::typed("none", "", true).unwrap().is_on());
-        assert!(Threshold::typed("(", "", true).unwrap_err().contains("not understood"));
+        assert!(Threshold::typed("(", "", true).unwrap_err().contains("is invalid"));
     }
 }

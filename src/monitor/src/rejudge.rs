@@ -1,4 +1,4 @@
-//! Limits that an operator changes count at once: the last value is judged by them.
+//! Applies changed thresholds immediately by re-evaluating a module's last value.
 
 use crate::event::state_event;
 use crate::flip_flop::reset_counters;
@@ -6,7 +6,8 @@ use crate::judge::judge;
 use crate::process::finish;
 use crate::{Agent, Context, Module, ModuleState, Outcome, Status};
 
-/// What another setting of its limits makes of a module; `None` = nothing now, the next value says it.
+/// Re-evaluates a module whose settings changed from `before` to `module`. Returns `None` if nothing changes
+/// until the next sample.
 pub fn rejudge(
     agent: &Agent,
     before: &Module,
@@ -20,11 +21,11 @@ pub fn rejudge(
         return None;
     }
     let number = if module.is_text() { None } else { Some(state.data.parse::<f64>().ok()?) };
-    // A change against the value before is seen when the next one comes: until then such a limit is off.
+    // A percentage threshold needs two samples, so it is treated as off until the next sample arrives.
     let was_relative = before.warning.percentage || before.critical.percentage;
     let raw_before = judge(before, &state.data, number, None, "").unwrap_or(Status::Unknown);
     if !was_relative && raw_before != state.last_known_status {
-        // Somebody else has said what this value means: its file, or a warning that lasted.
+        // The status did not come from the thresholds: it was set by the report or by warning escalation.
         return None;
     }
     let mut next = state.clone();
@@ -41,7 +42,7 @@ pub fn rejudge(
         }
     };
     if raw == state.last_known_status && next.last_error == state.last_error {
-        // Where several values in a row have to agree, they still have to.
+        // The raw status is unchanged, so a pending flip-flop change still needs its consecutive samples.
         return None;
     }
     let is_silent = state.status == Status::Unknown && state.known_status != Status::Unknown;
@@ -104,7 +105,8 @@ mod tests {
         assert_eq!(judged("+30%", "90..", &normal).unwrap().state.status, Status::Critical);
         let critical = state("95.00000", Status::Critical);
         assert_eq!(judged("90..", "+30%", &critical).unwrap().state.status, Status::Normal);
-        // One critical value of several that are needed: other limits that say the same of it do not decide.
+        // One of several required critical samples has arrived. New thresholds that give the same raw status
+        // do not confirm it.
         let waits = ModuleState { last_known_status: Status::Critical, ..normal.clone() };
         assert!(judged("90..", "91..", &waits).is_none());
         assert!(judged("none", "90..", &ModuleState::default()).is_none());

@@ -1,22 +1,23 @@
-//! What an agent or a group shows, from counters (docs/monitoring.md, "Roll-up").
+//! Rolls up module counts into the status of an agent or a group (docs/monitoring.md, "Roll-up").
 
 use crate::{Agent, Module, Status};
 
-/// Modules of an agent by accepted state (`tagent.*_count`). As a difference it may hold negative numbers.
+/// The number of an agent's modules in each accepted status (`tagent.*_count`). When used as a delta, the
+/// counts may be negative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[allow(missing_docs)] // the words say it
+#[allow(missing_docs)] // self-explanatory
 pub struct Counts {
     pub normal: i64,
     pub critical: i64,
     pub warning: i64,
     pub unknown: i64,
     pub not_init: i64,
-    /// Modules with a fired alert that nobody validated.
+    /// Modules with a fired alert that has not been validated.
     pub fired: i64,
 }
 
 impl Counts {
-    /// Counts `n` modules in this state.
+    /// Adds `n` modules with this status.
     pub fn add(&mut self, status: Status, n: i64) {
         let field = match status {
             Status::Normal => &mut self.normal,
@@ -28,7 +29,7 @@ impl Counts {
         *field += n;
     }
 
-    /// The difference that a change of one module makes.
+    /// Returns the delta for one module's status change.
     pub fn change(from: Status, to: Status) -> Counts {
         let mut counts = Counts::default();
         counts.add(from, -1);
@@ -36,7 +37,7 @@ impl Counts {
         counts
     }
 
-    /// Adds another one field by field.
+    /// Adds `other` field by field.
     pub fn merge(&mut self, other: Counts) {
         self.normal += other.normal;
         self.critical += other.critical;
@@ -46,40 +47,40 @@ impl Counts {
         self.fired += other.fired;
     }
 
-    /// All modules.
+    /// Returns the total number of modules.
     pub fn total(&self) -> i64 {
         self.normal + self.critical + self.warning + self.unknown + self.not_init
     }
 
-    /// Nothing changes.
+    /// Returns whether all counts are zero.
     pub fn is_zero(&self) -> bool {
         *self == Counts::default()
     }
 }
 
-/// What an agent, a group or a policy shows; the later the worse.
+/// The overall status of an agent, a group or a policy, ordered from least to most severe.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Shown {
-    /// No module ever had a value.
+    /// No module has had a value yet.
     #[default]
     NotInit,
-    /// All with a value are normal.
+    /// All modules that have a value are normal.
     Normal,
-    /// Silent.
+    /// A module or the whole agent is not reporting.
     Unknown,
     /// A module is in warning.
     Warning,
     /// A module is critical.
     Critical,
-    /// An alert has fired and nobody validated it.
+    /// An alert has fired and has not been validated.
     AlertFired,
 }
 
 impl Shown {
-    /// The word people see.
+    /// Returns the status name.
     pub fn word(self) -> &'static str {
         match self {
             Shown::NotInit => "not_init",
@@ -91,7 +92,7 @@ impl Shown {
         }
     }
 
-    /// From counters, worst first.
+    /// Returns the most severe status that has a positive count.
     pub fn of_counts(counts: &Counts) -> Shown {
         [
             (counts.fired, Shown::AlertFired),
@@ -105,8 +106,8 @@ impl Shown {
         .map_or(Shown::NotInit, |(_, shown)| shown)
     }
 
-    /// Of an agent: as its counters say, but unknown when it has synchronous modules and has been silent for more
-    /// than twice its interval. A fired alert stays visible.
+    /// Returns an agent's status from its counts, or unknown if it has synchronous modules and has not
+    /// reported for more than twice its interval. A fired alert takes precedence.
     pub fn of_agent(counts: &Counts, agent: &Agent, has_synchronous: bool, now: i64) -> Shown {
         let silent = agent.last_contact + 2 * i64::from(agent.interval_s) < now;
         match Shown::of_counts(counts) {
@@ -116,14 +117,15 @@ impl Shown {
         }
     }
 
-    /// Of a group: the worst of its agents.
+    /// Returns a group's status: the most severe of its agents' statuses.
     pub fn of_group(agents: impl IntoIterator<Item = Shown>) -> Shown {
         agents.into_iter().max().unwrap_or_default()
     }
 }
 
 impl Module {
-    /// Counts for the silence of its agent.
+    /// Returns whether the module reports at regular intervals, and so counts towards detecting that its
+    /// agent has stopped reporting.
     pub fn is_synchronous(&self) -> bool {
         !self.module_type.is_async() && self.module_type != crate::ModuleType::KEEP_ALIVE
     }

@@ -3,10 +3,11 @@
 use crate::process::finish;
 use crate::{Module, ModuleState, Outcome, Status};
 
-/// How the remark of a paused module begins. It is stored, and tells a paused module from a silent one after a failover.
+/// Prefix of a paused module's remark. It is stored, and after a failover it distinguishes a paused module
+/// from one without data.
 const PAUSED: &str = "paused by safe mode";
 
-/// Whether a module with this status and remark is paused.
+/// Returns whether a module with this status and remark is paused.
 pub fn is_paused(status: Status, remark: &str) -> bool {
     status == Status::Unknown && remark.starts_with(PAUSED)
 }
@@ -16,14 +17,14 @@ pub fn is_paused(status: Status, remark: &str) -> bool {
 pub fn apply(module: &Module, state: &ModuleState, trigger: Option<&str>, now: i64) -> Option<Outcome> {
     let has_value = !module.disabled && !matches!(state.status, Status::Unknown | Status::NotInit);
     let next = match trigger {
-        // Its last value says nothing about the present.
+        // The last value no longer reflects the current state.
         Some(trigger) if has_value => ModuleState {
             status: Status::Unknown,
             known_status: state.status,
             last_error: format!("{PAUSED} while '{trigger}' is critical"),
             ..state.clone()
         },
-        // It has the usual time to send its next sample.
+        // A resumed module gets the full unknown timeout to send its next sample.
         None if is_paused(state.status, &state.last_error) => ModuleState {
             status: state.known_status,
             last_error: String::new(),

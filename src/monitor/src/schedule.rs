@@ -1,46 +1,48 @@
-//! When a network check is due: a grid without jitter, so that any owner computes the same slots.
+//! Schedules network checks on a fixed grid without jitter, so that every owner computes the same slots.
 
 use crate::ModuleId;
 
-/// Longest spread of overdue checks after a takeover.
+/// Maximum time, in milliseconds, over which overdue checks are spread after a takeover.
 const TAKEOVER_SPREAD_MS: i64 = 5_000;
 
-/// Offset of a module's grid, in `0..interval` seconds: evenly spread, and the same on every node.
+/// Returns the offset of a module's grid, in `0..interval` seconds. Offsets are evenly distributed and the
+/// same on every node.
 pub fn phase(module: ModuleId, interval_s: u32) -> i64 {
     i64::from(mix(module)) % i64::from(interval_s.max(1))
 }
 
-/// Spreads neighbouring ids over all 32 bits (an integer finaliser; no randomness).
+/// Hashes a module id so that adjacent ids spread over all 32 bits (a deterministic integer finaliser).
 fn mix(module: ModuleId) -> u32 {
     let mut x = module.0.wrapping_mul(0x9E37_79B9);
     x = (x ^ (x >> 16)).wrapping_mul(0x85EB_CA6B);
     x ^ (x >> 13)
 }
 
-/// First slot after `after` (Unix seconds).
+/// Returns the first slot after `after`, in Unix seconds.
 pub fn next_slot(module: ModuleId, interval_s: u32, after: i64) -> i64 {
     let interval = i64::from(interval_s.max(1));
     let phase = phase(module, interval_s);
     (after - phase).div_euclid(interval) * interval + interval + phase
 }
 
-/// The latest slot not after `now`.
+/// Returns the latest slot at or before `now`.
 pub fn current_slot(module: ModuleId, interval_s: u32, now: i64) -> i64 {
     next_slot(module, interval_s, now) - i64::from(interval_s.max(1))
 }
 
-/// The slot that is to run next and when (Unix milliseconds): at its time; at once when it is forced; after a
-/// takeover an overdue one runs first, spread over at most a quarter of its interval, five seconds, and half of what it is
-/// late: little is overdue after a short gap, and waiting longer than the gap protects nobody.
+/// Returns the next slot to run (Unix seconds) and when to run it (Unix milliseconds). A slot normally runs
+/// at its own time, and a forced check immediately. After a takeover, an overdue slot runs first, with a
+/// delay of at most a quarter of its interval, five seconds, and half its lateness: few checks are overdue
+/// after a short outage, and there is no benefit in waiting longer than the outage lasted.
 ///
-/// Only the newest overdue slot runs: older ones cannot be measured any more.
+/// Only the newest overdue slot runs, because older ones can no longer be measured.
 pub fn due(module: ModuleId, interval_s: u32, last_slot: i64, forced: bool, now_ms: i64) -> (i64, i64) {
     let now = now_ms.div_euclid(1000);
     if forced {
         return (now.max(last_slot + 1), now_ms);
     }
     if last_slot == 0 {
-        // A new check: it has no slot before it existed. Many of one list are spread a little.
+        // A new check has no earlier slots. Checks that are created together are spread out slightly.
         let spread = (i64::from(interval_s) * 250).clamp(1, TAKEOVER_SPREAD_MS);
         return (now, now_ms + i64::from(mix(module) >> 8) % spread);
     }
@@ -48,7 +50,7 @@ pub fn due(module: ModuleId, interval_s: u32, last_slot: i64, forced: bool, now_
     if current > last_slot {
         let late_ms = now_ms - current * 1000;
         let spread = (i64::from(interval_s) * 250).min(TAKEOVER_SPREAD_MS).min(late_ms / 2);
-        // Just reached slots are on time, not overdue.
+        // A slot that has only just been reached is on time, not overdue.
         let wait = if late_ms < 1000 || spread == 0 { 0 } else { i64::from(mix(module) >> 8) % spread };
         return (current, now_ms + wait);
     }

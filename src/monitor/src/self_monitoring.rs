@@ -6,19 +6,20 @@ use crate::process::finish;
 use crate::{Agent, Context, Module, ModuleState, ModuleType, Outcome, Reading, Status, process};
 use serde::{Deserialize, Serialize};
 
-/// Name of the built-in agent. It is reserved: reports from outside that use it are refused.
+/// Name of the built-in agent. It is reserved: external reports that use it are rejected.
 pub const AGENT_NAME: &str = "elpis-self-monitoring";
-/// Its initial alias.
+/// The built-in agent's initial alias.
 pub const AGENT_ALIAS: &str = "Elpis cluster";
-/// Its interval. Samples come more often, so that a failover does not make the modules unknown.
+/// The built-in agent's interval in seconds. Samples arrive more often, so that a failover does not make the
+/// modules unknown.
 pub const AGENT_INTERVAL_S: u32 = 30;
 
-/// Whether `name` is the reserved name, ignoring case and surrounding spaces.
+/// Returns whether `name` is the reserved name, ignoring case and surrounding spaces.
 pub fn is_built_in(name: &str) -> bool {
     name.trim().eq_ignore_ascii_case(AGENT_NAME)
 }
 
-/// Name of the module that turns critical when `node` fails.
+/// Returns the name of the module that turns critical when `node` fails.
 pub fn node_module(node: &str) -> String {
     format!("Node {node}")
 }
@@ -30,11 +31,11 @@ pub struct Definition {
     pub name: String,
     /// Boolean or numeric.
     pub module_type: ModuleType,
-    /// What it measures.
+    /// What the module measures.
     pub description: String,
     /// Unit of its values; may be empty.
     pub unit: String,
-    /// Warning threshold in the syntax of [`crate::Threshold::typed`]; empty = none.
+    /// Warning threshold in the syntax of [`crate::Threshold::parse`]; empty = none.
     pub warning: String,
     /// Critical threshold in the same syntax.
     pub critical: String,
@@ -51,21 +52,22 @@ pub struct Measurement {
     pub note: String,
 }
 
-/// The result of measuring one figure.
+/// The result of measuring one metric.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Observation {
     /// A value, evaluated with the module's thresholds.
     Value {
         /// The value.
         value: f64,
-        /// The status to use while the module has no thresholds, for figures that no fixed number can evaluate.
+        /// The status to use while the module has no thresholds, for metrics that no fixed threshold can
+        /// evaluate.
         default_status: Option<Status>,
         /// The worst status that the value may cause, while it is expected or another module reports its cause.
         max_status: Option<Status>,
     },
-    /// The figure is not available yet. The module's state is left alone.
+    /// The metric is not available yet. The module's state is left unchanged.
     Pending,
-    /// The figure cannot be read. The module becomes unknown.
+    /// The metric cannot be read. The module becomes unknown.
     Unreadable,
     /// There is nothing to measure, for example on a node that is down. The module is neither healthy nor a problem.
     NotApplicable,
@@ -122,7 +124,7 @@ fn severity(status: Status) -> u8 {
     }
 }
 
-/// Sets a status without a sample. The module counts as heard from, so it turns unknown only if reports stop.
+/// Sets a status without a sample. This counts as contact, so the module turns unknown only if reports stop.
 fn set_status(
     agent: &Agent,
     module: &Module,

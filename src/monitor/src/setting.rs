@@ -1,5 +1,5 @@
-//! Settings that a person may change. Each is described once: pages, API, command line, files and the audit take their
-//! names, checks and words from here.
+//! User-editable settings. Each is defined once: the console, API, CLI, configuration files and audit log all
+//! take its name, validation and help text from here.
 
 mod agent;
 mod module;
@@ -9,64 +9,66 @@ pub use module::MODULE;
 
 use std::collections::BTreeMap;
 
-/// What is wanted: the setting's name, and the value as typed.
+/// Requested changes: the value as entered, by setting name.
 pub type Wanted = BTreeMap<String, String>;
 
-/// How a value is typed.
+/// The input type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Typed {
-    /// One line.
+    /// A single line of text.
     Text,
-    /// Several lines.
+    /// Multi-line text.
     Lines,
-    /// A whole number.
+    /// An integer.
     Number,
-    /// A whole number in the unit that the help names, or a duration as [`crate::time::parse_duration_in`] reads it.
+    /// An integer in the unit given in the help text, or a duration in the syntax of
+    /// [`crate::time::parse_duration_in`].
     Duration,
-    /// Unix seconds, or a time as [`crate::time::parse_time`] reads it.
+    /// Unix seconds, or a time in the syntax of [`crate::time::parse_time`].
     Time,
     /// `yes` or `no`.
     Flag,
-    /// As [`Threshold::typed`](crate::Threshold::typed) reads it.
+    /// A range in the syntax of [`Threshold::parse`](crate::Threshold::parse).
     Range,
-    /// One of these words.
+    /// One of the listed values.
     Choice(&'static [&'static str]),
-    /// One line that nobody else may read.
+    /// A single line that must never be displayed.
     Secret,
 }
 
-/// One setting of a `T`.
+/// The definition of one setting of a `T`.
 #[derive(Debug)]
 pub struct Setting<T: 'static> {
-    /// In JSON and files; an option has dashes.
+    /// The key in JSON and configuration files. The CLI option is the same with hyphens.
     pub name: &'static str,
-    /// As a form names it.
+    /// The label in forms.
     pub label: &'static str,
-    /// One sentence for help and forms.
+    /// The help text for the CLI and forms, without a final full stop.
     pub help: &'static str,
-    /// How it is typed.
+    /// The input type.
     pub typed: Typed,
-    /// Whether this one has such a setting.
+    /// Returns whether the setting applies to this object.
     pub has: fn(&T) -> bool,
-    /// As it would be typed.
+    /// Returns the current value, formatted as input.
     pub get: fn(&T) -> String,
-    /// Takes what was typed.
+    /// Parses the input and stores the value.
     pub set: fn(&mut T, &str) -> Result<(), String>,
 }
 
-/// What became of a setting.
+/// A change to one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// Which.
+    /// The setting's name.
     pub name: &'static str,
-    /// Before and after; both empty where nobody may read it.
+    /// The old and new values; both are empty for a secret.
     pub values: (String, String),
 }
 
-/// Changes what is wanted of it; gives back what is another now.
+/// Applies the given values to `target` and returns the settings that changed.
 ///
 /// # Errors
-/// In words, beginning with the setting's name. Then nothing may be used of `of`.
+/// If a setting is unknown or does not apply, or its value is invalid. For a known setting, the message
+/// begins with its name. `target` may then be partly changed and must be discarded.
 pub fn change<T>(
     settings: &'static [Setting<T>],
     of: &mut T,
@@ -74,17 +76,18 @@ pub fn change<T>(
 ) -> Result<Vec<Changed>, String> {
     if let Some(name) = wanted.keys().find(|name| settings.iter().all(|one| one.name != **name)) {
         let known: Vec<&str> = settings.iter().map(|one| one.name).collect();
-        return Err(format!("there is no setting {name:?}; there are {}", known.join(", ")));
+        return Err(format!("unknown setting {name:?}; valid settings are {}", known.join(", ")));
     }
     let mut changed = Vec::new();
-    // In the order of the list: a limit is read with the unit that goes before it.
+    // Apply in table order, because a threshold is parsed with the unit that precedes it.
     for setting in settings {
         let Some(typed) = wanted.get(setting.name) else { continue };
         if !(setting.has)(of) {
-            return Err(format!("{}: this one has no such setting", setting.name));
+            return Err(format!("{}: this setting does not apply to this type", setting.name));
         }
         let before = (setting.get)(of);
-        // A report can set a value that a person could not. Repeating it, as an export does, must not fail.
+        // A report can set a value that a user could not. Submitting it unchanged, as an export does, must
+        // not fail.
         if *typed == before {
             continue;
         }
@@ -98,53 +101,53 @@ pub fn change<T>(
     Ok(changed)
 }
 
-/// `yes` and its like.
+/// Parses `yes`, `no` and their synonyms.
 ///
 /// # Errors
-/// In words.
+/// If the input is not a boolean.
 pub fn flag(typed: &str) -> Result<bool, String> {
     match typed.trim().to_ascii_lowercase().as_str() {
         "yes" | "true" | "1" | "on" => Ok(true),
         "no" | "false" | "0" | "off" | "" => Ok(false),
-        _ => Err(format!("{typed:?} is neither yes nor no")),
+        _ => Err(format!("{typed:?} is not valid; use yes or no")),
     }
 }
 
-/// As [`flag`] reads it.
+/// Formats a boolean in the syntax that [`parse_bool`] accepts.
 pub fn yes_no(is: bool) -> String {
     if is { "yes" } else { "no" }.to_owned()
 }
 
-/// A whole number within these bounds.
+/// Parses an integer within `min..=max`.
 ///
 /// # Errors
-/// In words.
+/// If the input is not an integer or is out of range.
 pub fn whole(typed: &str, least: u32, most: u32) -> Result<u32, String> {
     let number = typed.trim().parse::<u32>().ok();
     number
         .filter(|n| (least..=most).contains(n))
-        .ok_or_else(|| format!("{typed:?} is no whole number from {least} to {most}"))
+        .ok_or_else(|| format!("{typed:?} is not a whole number from {least} to {most}"))
 }
 
-/// One line of at most so many characters.
+/// Trims the input and checks that it is a single line of at most `max` characters.
 ///
 /// # Errors
-/// In words.
+/// If it contains a control character or is too long.
 pub fn line(typed: &str, most: usize) -> Result<String, String> {
     let text = typed.trim();
     if text.chars().any(char::is_control) {
-        return Err("it has to be one line".to_owned());
+        return Err("the value must be a single line".to_owned());
     }
     long(text, most)
 }
 
-/// At most so many characters.
+/// Checks that a text has at most `max` characters, and returns it.
 ///
 /// # Errors
-/// In words.
+/// If it is too long.
 pub fn long(text: &str, most: usize) -> Result<String, String> {
     match text.chars().count() {
-        n if n > most => Err(format!("it has {n} characters, {most} are possible")),
+        n if n > most => Err(format!("the value has {n} characters; the maximum is {most}")),
         _ => Ok(text.to_owned()),
     }
 }
@@ -197,12 +200,12 @@ mod tests {
     #[test]
     fn what_cannot_be_is_refused_with_its_name() {
         for (name, value, part) in [
-            ("colour", "red", "there is no setting \"colour\"; there are name, "),
+            ("colour", "red", "unknown setting \"colour\"; valid settings are name, "),
             ("interval", "soon", "interval: \"soon\" is not a duration"),
-            ("disabled", "perhaps", "disabled: \"perhaps\" is neither"),
-            ("port", "25", "port: this one has no such setting"),
+            ("disabled", "perhaps", "disabled: \"perhaps\" is not valid"),
+            ("port", "25", "port: this setting does not apply"),
             ("name", "", "name: "),
-            ("critical", "90", "critical: \"90\" can mean two things"),
+            ("critical", "90", "critical: \"90\" is ambiguous"),
         ] {
             let why = change(MODULE, &mut ping(), &wanted(&[(name, value)])).unwrap_err();
             assert!(why.starts_with(part), "{why}");

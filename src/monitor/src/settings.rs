@@ -1,39 +1,39 @@
-//! Settings of the rules that hold for all modules, and what surrounds one call.
+//! Global monitoring settings, and the context passed to each evaluation.
 
 use crate::alert::SpecialDay;
 
-/// Cluster-wide settings the rules need, with the defaults of the server configuration.
+/// Cluster-wide monitoring settings. The defaults are those of the server configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// Name of the time zone of local times; empty = the node's own.
+    /// Name of the time zone for local times; empty = the node's time zone.
     pub timezone: String,
-    /// Dates that count as another weekday for rules of alerts.
+    /// Holidays: dates that alert rules treat as another weekday.
     pub calendar: Vec<SpecialDay>,
-    /// Intervals of silence after which a module is unknown.
+    /// Number of intervals without data after which a module becomes unknown.
     pub unknown_interval: u32,
-    /// Events of unknown detection, and of the way back.
+    /// Whether events are recorded when a module becomes unknown and when it recovers from that.
     pub unknown_events: bool,
-    /// Asynchronous modules fall back to normal when silent.
+    /// Whether asynchronous modules return to normal when no data arrives.
     pub async_recovery: bool,
-    /// A state event validates the module's earlier new ones.
+    /// Whether a status event validates the module's earlier new events.
     pub event_auto_validation: bool,
-    /// Newest file first: older samples are only stored.
+    /// Whether the newest report is processed first. Older samples are then stored but not evaluated.
     pub lifo: bool,
     /// Reports create no modules for an agent that has this many; 0 = no limit.
     pub max_modules_per_agent: u32,
-    /// Agents that reports may create in the whole cluster within an hour; 0 = no limit.
+    /// Maximum agents that reports may create per hour in the whole cluster; 0 = no limit.
     pub max_new_agents_per_hour: u32,
-    /// Decimals of a value in an event.
+    /// Decimal places of a value in an event.
     pub graph_precision: usize,
-    /// `text_going_down_normal`.
+    /// Event text for a change to normal (`text_going_down_normal`).
     pub text_normal: String,
-    /// `text_going_up_critical`.
+    /// Event text for a change to critical (`text_going_up_critical`).
     pub text_critical: String,
-    /// `text_going_up_warning`.
+    /// Event text for a change up to warning (`text_going_up_warning`).
     pub text_up_warning: String,
-    /// `text_going_down_warning`.
+    /// Event text for a change from critical to warning (`text_going_down_warning`).
     pub text_down_warning: String,
-    /// `text_going_unknown`.
+    /// Event text for a change to unknown (`text_going_unknown`).
     pub text_unknown: String,
 }
 
@@ -60,14 +60,14 @@ impl Default for Settings {
     }
 }
 
-/// What surrounds one call of a rule.
+/// The time and settings for one evaluation.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// Server clock (cluster time), Unix seconds.
+    /// Server time (cluster time), in Unix seconds.
     pub now: i64,
-    /// Offset of local time to UTC in seconds at `now` (cron patterns are local).
+    /// Offset of local time from UTC at `now`, in seconds. Cron patterns use local time.
     pub local_offset_s: i64,
-    /// Warm-up or event storm: states go on, events are not produced.
+    /// Whether events are muted, during warm-up or an event storm. States are still updated.
     pub mute: bool,
     /// Cluster-wide settings.
     pub settings: &'a Settings,

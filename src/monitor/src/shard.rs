@@ -1,28 +1,29 @@
-//! Which slice of the agents an agent belongs to.
+//! Assigns agents to shards.
 
 use md5::{Digest, Md5};
 
 /// Number of shards.
 pub const SHARDS: u16 = 4096;
 
-/// One of the 4,096 slices of agents: the first 12 bits of MD5(agent name).
+/// One of the 4,096 partitions of agents: the first 12 bits of MD5(agent name).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Shard(u16);
 
 impl Shard {
-    /// A shard by its number, if there is one.
+    /// Returns the shard with this number, or `None` if the number is out of range.
     pub fn new(number: u16) -> Option<Shard> {
         (number < SHARDS).then_some(Shard(number))
     }
 
-    /// Shard of an agent by its name (bytes as they stand, case-sensitive).
+    /// Returns the shard of an agent name. The bytes are hashed as they are, so case matters.
     pub fn of_agent(name: &str) -> Shard {
         let digest = Md5::digest(name.as_bytes());
         Shard(u16::from(digest[0]) << 4 | u16::from(digest[1]) >> 4)
     }
 
-    /// Shard of an agent data file by its name: the prefix before the last `[._]digits.data` is either the MD5 of the
-    /// agent name in 32 hex digits or the name itself. `None` when it is not the name of a data file.
+    /// Returns the shard of a report from its file name. The prefix before the final `[._]digits.data` is
+    /// either the MD5 of the agent name in 32 hex digits or the name itself. Returns `None` if this is not
+    /// the file name of a report.
     pub fn of_file(file_name: &str) -> Option<Shard> {
         let prefix = data_file_prefix(file_name)?;
         let hex = prefix.len() == 32 && prefix.bytes().all(|b| b.is_ascii_hexdigit());
@@ -32,13 +33,14 @@ impl Shard {
         }
     }
 
-    /// The number, 0 to 4,095.
+    /// Returns the shard's number, 0 to 4,095.
     pub fn number(self) -> u16 {
         self.0
     }
 }
 
-/// The part of a data file's name that says whose it is: all before the last `.` or `_`, digits, `.data`.
+/// Returns the part of a report's file name that identifies the agent: everything before the final
+/// `[._]digits.data`.
 pub fn data_file_prefix(file_name: &str) -> Option<&str> {
     let stem = file_name.strip_suffix(".data")?;
     let cut = stem.rfind(['.', '_'])?;

@@ -1,6 +1,7 @@
-//! The parser for durations, times and schedules that every form, command, file and API field uses (docs/time.md).
+//! The parser for durations, times and schedules that every form, command, file and API field uses
+//! (docs/time.md).
 //!
-//! Nothing is clamped or rounded: input that is ambiguous or out of range is refused with the reason.
+//! Nothing is clamped or rounded: input that is ambiguous or out of range is rejected with the reason.
 
 mod crontab;
 mod duration;
@@ -17,7 +18,7 @@ pub use recurrence::parse_recurrence;
 pub use weekly::{parse_hours, parse_time_of_day, parse_weekday, parse_weekdays};
 
 const DAY_S: u32 = 86_400;
-/// No valid input is longer, in characters.
+/// Maximum length of any input, in characters.
 const MAX_INPUT_LEN: usize = 100;
 
 /// Trims the input, and replaces the dashes and spaces that word processors insert with plain ones.
@@ -33,7 +34,7 @@ fn normalize(text: &str) -> Result<String, String> {
     }
 }
 
-/// Whether the text is one or more ASCII digits.
+/// Returns whether the text is one or more ASCII digits.
 fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -1,19 +1,19 @@
-//! Limits tried on values that are stored already, before they are saved.
+//! Previews new thresholds against stored samples before they are saved.
 
 use crate::judge::judge;
 use crate::{Agent, Module, Status, Value, five_decimals, interval_of};
 
-/// How often a module would have been in a state.
+/// How often a module would have entered each status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Tried {
-    /// Times that it would have become critical.
+    /// Number of times it would have become critical.
     pub critical: u32,
-    /// Times that it would have been in warning.
+    /// Number of times it would have entered warning.
     pub warning: u32,
 }
 
-/// What these limits would have made of stored samples, which are ascending and lack those that changed nothing. `until`:
-/// how long the last one held, Unix seconds.
+/// Evaluates stored samples against the module's thresholds. The samples are in ascending order and omit
+/// unchanged values. `until` is the end of the last sample's validity, in Unix seconds.
 pub fn tried(agent: &Agent, module: &Module, samples: &[(i64, Value)], until: i64) -> Tried {
     let mut runs: Vec<(i64, Status)> = Vec::new();
     let mut before = String::new();

@@ -1,12 +1,12 @@
-//! Values and limits as people read them.
+//! Formats values, thresholds and sizes for display.
 
 use crate::{Kind, Module, Status};
 
-/// Characters of a text value, and of a limit.
+/// Maximum characters of a text value, and of a threshold description.
 const VALUE: usize = 120;
 const LIMIT: usize = 80;
 
-/// A number with few digits, a large one with a letter.
+/// Formats a number with few digits, using an SI prefix for large values.
 pub fn number(value: f64) -> String {
     let size = value.abs();
     let (short, letter) = match size {
@@ -29,7 +29,7 @@ pub fn number(value: f64) -> String {
     format!("{text}{letter}")
 }
 
-/// A text that is at most so long.
+/// Truncates a text to `max_chars` characters, appending an ellipsis if it was longer.
 pub fn short(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some((at, _)) => format!("{}…", &text[..at]),
@@ -38,7 +38,7 @@ pub fn short(text: &str, most: usize) -> String {
 }
 
 impl Module {
-    /// A value of it, with its unit; `data` as its state has it.
+    /// Formats a value of this module with its unit. `data` is the value as stored in the module's state.
     pub fn value_in_words(&self, data: &str) -> String {
         if data.is_empty() {
             return "–".to_owned();
@@ -53,7 +53,7 @@ impl Module {
         if self.unit.is_empty() { text } else { format!("{text}\u{a0}{}", short(&self.unit, 20)) }
     }
 
-    /// The limit that counts in this state: `critical from 90 %`; empty = none.
+    /// Describes the threshold for this status, such as `critical at ≥ 90 %`; empty = none.
     pub fn limit_in_words(&self, status: Status) -> String {
         let (threshold, word) = match status {
             Status::Critical => (&self.critical, "critical"),
@@ -65,7 +65,7 @@ impl Module {
     }
 }
 
-/// A size as people read it: `3.1 MiB`.
+/// Formats a size in bytes, such as `3.1 MiB`.
 pub fn size(bytes: f64) -> String {
     let (mut left, mut unit) = (bytes / 1024.0, "KiB");
     for larger in ["MiB", "GiB", "TiB"] {

@@ -1,4 +1,4 @@
-//! The semantic vectors in `tests/cases`.
+//! Runs the semantic test vectors in `tests/cases`.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 #[path = "vectors/run.rs"]
@@ -8,7 +8,7 @@ mod run;
 fn vectors() {
     let run::Tally { passed, failed, skipped } = run::all("tests/cases".as_ref());
     println!(
-        "{passed} passed, {} failed, {} not built:\n{}",
+        "{passed} passed, {} failed, {} skipped:\n{}",
         failed.len(),
         skipped.len(),
         skipped.join("\n")

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 pub enum Aggregate {
     /// The sum of the stored samples. A synchronous module stores a repeated value only once.
     Sum,
-    /// The lowest value.
+    /// The minimum value.
     Min,
-    /// The highest value.
+    /// The maximum value.
     Max,
     /// The average, weighted by how long each value lasted.
     Avg,
@@ -33,7 +33,7 @@ pub enum Since {
 }
 
 impl Since {
-    /// In Unix seconds.
+    /// Returns the start of the period in Unix seconds.
     pub fn start(self, now: i64, zone: &TimeZone) -> i64 {
         let today = Timestamp::from_second(now).unwrap_or_default().to_zoned(zone.clone()).date();
         let day = match self {
@@ -53,14 +53,16 @@ pub struct SampleSummary {
     pub carried: Option<f64>,
     /// The time of the first sample within the period; `None` if there is none.
     pub first_at: Option<i64>,
-    /// The sum, minimum or maximum of the samples within it. For the average: the sum of each value times its seconds.
+    /// The sum, minimum or maximum of the samples in the period. For the average: the sum of each value times
+    /// its duration in seconds.
     pub total: f64,
     /// For the average: the last value.
     pub last: f64,
 }
 
 impl Aggregate {
-    /// The aggregate of a period, in Unix seconds; `None` if the module had no value in it.
+    /// Computes the aggregate for the period `(from, to)`, in Unix seconds. Returns `None` if the module had
+    /// no value in that period.
     pub fn compute(self, summary: SampleSummary, (from, to): (i64, i64)) -> Option<f64> {
         let SampleSummary { carried, first_at, total, last } = summary;
         let Some(first_at) = first_at else {

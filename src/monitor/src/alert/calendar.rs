@@ -1,19 +1,20 @@
-//! Dates that count as another weekday: `12-25 sunday, 2027-05-17 sunday`.
+//! The holiday calendar: dates that are treated as another weekday, such as `12-25 sunday, 2027-05-17
+//! sunday`.
 
 use super::typed::DAYS;
 use super::{Day, SpecialDay, special_day};
 use crate::cron::date;
 use crate::time::parse_weekday;
 
-/// Most dates of a calendar.
+/// Maximum number of dates in a calendar.
 const MOST: usize = 200;
-/// Entries of each year have this one.
+/// Placeholder year of entries that repeat every year.
 const EACH_YEAR: i16 = 1;
 
-/// Takes dates with the weekday that each counts as. Without a year it is so each year.
+/// Parses a list of dates, each with the weekday it is treated as. A date without a year repeats every year.
 ///
 /// # Errors
-/// In words.
+/// If an entry is malformed, a date is invalid or duplicated, or there are too many dates.
 pub fn calendar(typed: &str) -> Result<Vec<SpecialDay>, String> {
     let entries: Vec<SpecialDay> = typed
         .split(',')
@@ -23,7 +24,7 @@ pub fn calendar(typed: &str) -> Result<Vec<SpecialDay>, String> {
         .collect::<Result<_, _>>()?;
     if entries.len() > MOST {
         return Err(format!(
-            "{} dates are more than {MOST}; leave out those that have passed",
+            "too many dates ({}); the maximum is {MOST}. Remove dates in the past",
             entries.len()
         ));
     }
@@ -32,13 +33,13 @@ pub fn calendar(typed: &str) -> Result<Vec<SpecialDay>, String> {
         .enumerate()
         .find(|(at, one)| entries[..*at].iter().any(|other| other.date == one.date))
     {
-        Some((_, twice)) => Err(format!("{} is there twice", shown_date(twice))),
+        Some((_, twice)) => Err(format!("{} is listed twice", shown_date(twice))),
         None => Ok(entries),
     }
 }
 
 fn entry(typed: &str) -> Result<SpecialDay, String> {
-    let odd = || format!("{typed:?} is no date with a weekday; write 12-25 sunday, or 2027-05-17 sunday");
+    let odd = || format!("{typed:?} is not a date followed by a weekday; use 12-25 sunday or 2027-05-17 sunday");
     let (when, day) = typed.split_once(char::is_whitespace).ok_or_else(odd)?;
     let numbers: Option<Vec<i16>> = when.split('-').map(|part| part.parse().ok()).collect();
     let (year, month, day_of_month) = match numbers.as_deref() {
@@ -57,7 +58,7 @@ fn entry(typed: &str) -> Result<SpecialDay, String> {
     let code = parse_weekday(day).and_then(|day| u8::try_from(day + 1).ok()).ok_or_else(odd)?;
     match (1..=length).contains(&day_of_month) {
         true => Ok(SpecialDay { group: 0, date: (year, small(month)?, small(day_of_month)?), code }),
-        false => Err(format!("{when} is no date of the calendar")),
+        false => Err(format!("{when} is not a valid date")),
     }
 }
 
@@ -68,7 +69,7 @@ fn shown_date(entry: &SpecialDay) -> String {
     }
 }
 
-/// As [`calendar`] reads it.
+/// Formats a calendar in the syntax that [`parse_calendar`] accepts.
 pub fn shown_calendar(calendar: &[SpecialDay]) -> String {
     let entry = |entry: &SpecialDay| {
         let day = usize::from(entry.code).checked_sub(1).and_then(|day| DAYS.get(day)).unwrap_or(&"sunday");
@@ -77,7 +78,7 @@ pub fn shown_calendar(calendar: &[SpecialDay]) -> String {
     calendar.iter().map(entry).collect::<Vec<_>>().join(", ")
 }
 
-/// What a calendar makes of a moment. `local_s`: local Unix seconds.
+/// Returns how the calendar treats the day that contains `local_s` (local Unix seconds).
 pub fn day_at(calendar: &[SpecialDay], local_s: i64) -> Day {
     if calendar.is_empty() {
         return Day::Plain;
@@ -112,16 +113,16 @@ mod tests {
     #[test]
     fn what_is_odd_is_said() {
         for (typed, why) in [
-            ("12-25", "no date with a weekday"),
-            ("12-25 holiday", "no date with a weekday"),
-            ("25.12. sunday", "no date with a weekday"),
-            ("2027-02-29 sunday", "2027-02-29 is no date of the calendar"),
-            ("13-01 sunday", "13-01 is no date"),
-            ("12-25 sunday, 12-25 monday", "12-25 is there twice"),
+            ("12-25", "not a date followed by a weekday"),
+            ("12-25 holiday", "not a date followed by a weekday"),
+            ("25.12. sunday", "not a date followed by a weekday"),
+            ("2027-02-29 sunday", "2027-02-29 is not a valid date"),
+            ("13-01 sunday", "13-01 is not a valid date"),
+            ("12-25 sunday, 12-25 monday", "12-25 is listed twice"),
         ] {
             assert!(calendar(typed).unwrap_err().contains(why), "{typed}: {:?}", calendar(typed));
         }
         let many: String = (0..300).map(|n| format!("{}-01-01 sunday,", 2000 + n)).collect();
-        assert!(calendar(&many).unwrap_err().contains("300 dates are more than 200"));
+        assert!(calendar(&many).unwrap_err().contains("too many dates (300); the maximum is 200"));
     }
 }

@@ -1,25 +1,26 @@
-//! Cascade protection: the agents behind a failed parent raise no alerts.
+//! Cascade protection: suppresses the alerts of agents that depend on a failed parent.
 
 use crate::{AgentId, ModuleId, Severity};
 use std::collections::HashMap;
 
-/// The most levels of parents that are followed.
+/// Maximum number of ancestors that are checked.
 const MAX_LEVELS: usize = 1_024;
 
-/// An agent's place in the cascade.
+/// An agent's node in the dependency tree.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Above {
-    /// Its displayed name, if it has fired alerts.
+    /// The agent's display name, if it has fired alerts.
     pub name: String,
-    /// Its parent, if it has cascade protection.
+    /// The agent's parent, if cascade protection is enabled.
     pub parent: Option<AgentId>,
-    /// Only this module of the parent counts; `None` = all. 0 = one that has not fired, or that the parent does not have.
+    /// The only module of the parent that is considered; `None` = all modules. 0 = the configured module has
+    /// not fired or does not exist.
     pub module: Option<ModuleId>,
-    /// Its fired alerts: the module, and the priority of the rule.
+    /// The agent's fired alerts, as the module and the rule's priority.
     pub fired: Vec<(ModuleId, Severity)>,
 }
 
-/// The agent whose fired critical alert suppresses this agent's alerts.
+/// Returns the ancestor whose fired critical alert suppresses this agent's alerts.
 pub fn held_back_by(agent: AgentId, cascade: &HashMap<AgentId, Above>) -> Option<AgentId> {
     let mut child = cascade.get(&agent)?;
     for _ in 0..MAX_LEVELS {

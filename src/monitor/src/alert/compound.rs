@@ -1,18 +1,19 @@
-//! Alerts that are made of others.
+//! Compound alerts: logical combinations of other alerts.
 
 use crate::setting::line;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write;
 
-/// Elements of one compound alert.
+/// Maximum number of elements in a compound alert.
 const MOST: usize = 50;
 
-/// How an element joins those before it. The N of the last three turns the element, not the result.
+/// The operator that combines an element with the preceding ones. In `Nand`, `Nor` and `Nxor`, the N negates
+/// the element, not the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-#[allow(missing_docs)] // the words say it
+#[allow(missing_docs)] // self-explanatory
 pub enum Operation {
-    /// What came before does not count.
+    /// Discards the result of the preceding elements.
     Nop,
     And,
     Or,
@@ -22,16 +23,16 @@ pub enum Operation {
     Nxor,
 }
 
-/// An alert within a compound one.
+/// One operand of a compound alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Element {
-    /// How it joins.
+    /// The operator that combines this element with the preceding ones.
     pub operation: Operation,
-    /// It has fired.
+    /// Whether the element's alert has fired.
     pub fired: bool,
 }
 
-/// From left to right, without precedence.
+/// Evaluates the elements from left to right, without operator precedence.
 pub fn is_fired(elements: &[Element]) -> bool {
     elements.iter().fold(false, |so_far, Element { operation, fired }| match operation {
         Operation::Nop => *fired,
@@ -44,33 +45,34 @@ pub fn is_fired(elements: &[Element]) -> bool {
     })
 }
 
-/// A module as people name it.
+/// A reference to a module by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named {
-    /// Its name.
+    /// The module's name.
     pub module: String,
-    /// Its agent; empty = the one that the compound alert belongs to.
+    /// The agent's name; empty = the agent that owns the compound alert.
     pub agent: String,
 }
 
-/// Operations as they are typed; the N of the last three is a `not`.
+/// Operator keywords, each with its plain operator and the negated one that a following `not` selects.
 const WORDS: [(&str, Operation, Operation); 3] = [
     ("and", Operation::And, Operation::Nand),
     ("or", Operation::Or, Operation::Nor),
     ("xor", Operation::Xor, Operation::Nxor),
 ];
 
-/// Reads `ping on web-1 and ping on web-2 or not "day and night"`. Quotes make a name of what would be read otherwise.
+/// Parses an expression such as `ping on web-1 and ping on web-2 or not "day and night"`. Names that contain
+/// keywords must be quoted.
 ///
 /// # Errors
-/// In words.
+/// If a name is missing, a quotation mark is not closed, or the expression is too long or not a single line.
 pub fn elements_typed(typed: &str) -> Result<Vec<(Operation, Named)>, String> {
     let (mut elements, mut rest) = (Vec::new(), words(&line(typed, 4_000)?)?.into_iter().peekable());
     loop {
         let joins = if elements.is_empty() { None } else { rest.next().and_then(|word| word.operation()) };
         let is_not = rest.next_if(|word| word.is("not")).is_some();
         let operation = match joins {
-            // Nothing came before, which counts as false.
+            // Evaluation starts from false, so a leading `not x` is `false or not x`.
             None if is_not => Operation::Nor,
             None => Operation::Nop,
             Some((_, plain, negated)) => *(if is_not { negated } else { plain }),
@@ -85,7 +87,7 @@ pub fn elements_typed(typed: &str) -> Result<Vec<(Operation, Named)>, String> {
         }
         let [module, agent] = names.map(|words| words.join(" "));
         if module.is_empty() || (at == 1 && agent.is_empty()) {
-            return Err(format!("{typed:?} lacks a name: write MODULE on AGENT and MODULE on AGENT"));
+            return Err(format!("a name is missing in {typed:?}; use MODULE on AGENT and MODULE on AGENT"));
         }
         elements.push((operation, Named { module, agent }));
         if rest.peek().is_none() {
@@ -95,12 +97,12 @@ pub fn elements_typed(typed: &str) -> Result<Vec<(Operation, Named)>, String> {
     match elements.len() {
         ..=MOST => Ok(elements),
         many => Err(format!(
-            "it has {many} modules, {MOST} are possible; join some in a compound alert of their own"
+            "too many modules ({many}); the maximum is {MOST}. Move some into a separate compound alert"
         )),
     }
 }
 
-/// As [`elements_typed`] reads it.
+/// Formats elements in the syntax that [`parse_elements`] accepts.
 pub fn elements_shown(elements: &[(Operation, Named)]) -> String {
     let mut shown = String::new();
     for (operation, Named { module, agent }) in elements {
@@ -136,7 +138,7 @@ fn words(text: &str) -> Result<Vec<Word>, String> {
     while !rest.is_empty() {
         let (word, is_quoted, after) = match rest.strip_prefix('"') {
             Some(quoted) => {
-                let (word, after) = quoted.split_once('"').ok_or("a quotation mark has no second one")?;
+                let (word, after) = quoted.split_once('"').ok_or("a quotation mark is not closed")?;
                 (word, true, after)
             }
             None => {

@@ -11,23 +11,24 @@ use serde::{Deserialize, Serialize};
 #[serde(tag = "type", rename_all = "snake_case")]
 #[allow(missing_docs)] // each variant describes its fields
 pub enum Condition {
-    /// The value is above the limit.
+    /// The value is greater than `limit`.
     Max { limit: f64 },
-    /// The value is below the limit.
+    /// The value is less than `limit`.
     Min { limit: f64 },
-    /// The value is the limit or above it.
+    /// The value is greater than or equal to `limit`.
     GreaterOrEqual { limit: f64 },
-    /// The value is the limit or below it.
+    /// The value is less than or equal to `limit`.
     LessOrEqual { limit: f64 },
-    /// The value is between `min` and `max`, or (`inside` false) outside them. Both ends meet neither condition.
+    /// The value is between `min` and `max` or, if `inside` is false, outside them. A value equal to either
+    /// bound matches neither form.
     MaxMin { min: f64, max: f64, inside: bool },
-    /// The value equals this one.
+    /// The value equals `value`.
     Equal { value: String },
-    /// The value differs from this one.
+    /// The value differs from `value`.
     NotEqual { value: String },
-    /// The pattern occurs in the value, or (`matches` false) does not.
+    /// The value contains the pattern or, if `matches` is false, does not.
     Regex { pattern: Pattern, matches: bool },
-    /// The value differs from the previous one, or (`changes` false) equals it.
+    /// The value differs from the previous one or, if `changes` is false, equals it.
     Onchange { changes: bool },
     /// The module's status is warning.
     Warning,
@@ -37,18 +38,19 @@ pub enum Condition {
     Unknown,
     /// The module's status is warning, critical or unknown.
     NotNormal,
-    /// Every sample.
+    /// Matches every sample.
     Always,
-    /// An aggregate of the stored samples is compared with `value`. Without one, the current value is compared with it.
+    /// Compares an aggregate of the stored samples with `value` or, if `value` is `None`, the current value
+    /// with the aggregate.
     Complex { of: Aggregate, since: Since, is: Comparison, value: Option<f64> },
-    /// A stored condition that this version cannot parse. It never holds, and the console reports it.
+    /// A stored condition that this version cannot parse. It never matches, and the console reports it.
     Invalid { text: String, reason: String },
 }
 
-/// How two numbers are compared.
+/// A numeric comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs)] // the names say it
+#[allow(missing_docs)] // self-explanatory
 pub enum Comparison {
     Lower,
     LessOrEqual,
@@ -57,7 +59,7 @@ pub enum Comparison {
     Greater,
 }
 
-/// What a condition is tested on.
+/// The input that a condition is evaluated against.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Sample<'a> {
     /// The normalised value.
@@ -71,7 +73,7 @@ pub struct Sample<'a> {
 }
 
 impl Condition {
-    /// Whether the condition holds.
+    /// Returns whether the sample meets the condition.
     pub fn is_met(&self, sample: &Sample<'_>) -> bool {
         let number = || parse_number(sample.value);
         match self {
@@ -89,7 +91,8 @@ impl Condition {
             Condition::NotEqual { value } => !is_same(sample.value, value),
             Condition::Regex { pattern, matches } => match pattern.find(sample.value) {
                 Ok(found) => found == Some(*matches),
-                // An invalid pattern never fires. A search that exceeds its limit does, so that somebody learns of it.
+                // An invalid pattern never fires. A search that exceeds its step limit fires, so that an
+                // operator notices.
                 Err(_) => pattern.problem().is_none(),
             },
             Condition::Onchange { changes } => {
@@ -111,22 +114,22 @@ impl Condition {
         }
     }
 
-    /// Why the condition could not be tested on this value.
+    /// Returns the error, if any, that prevents evaluating the condition for this value.
     pub fn error_for(&self, value: &str) -> Option<String> {
         if let Condition::Regex { pattern, .. } = self { pattern.find(value).err() } else { None }
     }
 
-    /// Whether it tests the module's status, and not its value.
+    /// Returns whether the condition tests the module's status rather than its value.
     pub fn tests_status(&self) -> bool {
         matches!(self, Condition::Warning | Condition::Critical | Condition::Unknown | Condition::NotNormal)
     }
 
-    /// Whether it can hold for a module that sends no data.
+    /// Returns whether the condition can be met by a module that sends no data.
     pub fn fires_without_data(&self) -> bool {
         matches!(self, Condition::Unknown | Condition::NotNormal)
     }
 
-    /// Whether only the arrival of a sample can decide it.
+    /// Returns whether the condition can only be evaluated when a sample arrives.
     pub(super) fn is_about_each_sample(&self) -> bool {
         matches!(self, Condition::Onchange { .. } | Condition::Always)
     }
@@ -148,7 +151,7 @@ impl Comparison {
     }
 }
 
-/// Numbers are equal however they are written.
+/// Compares two values numerically if both are numbers, and as text otherwise.
 fn is_same(one: &str, other: &str) -> bool {
     match (parse_number(one), parse_number(other)) {
         (Some(one), Some(other)) => (one - other).abs() < f64::EPSILON,

@@ -1,19 +1,19 @@
-//! How often an alert fires.
+//! Firing limits and the counters that enforce them.
 
 use serde::{Deserialize, Serialize};
 
-/// Limits of a template.
+/// The limits on how often an alert fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// Seconds from the first match in which the others count (`time_threshold`).
+    /// Repeat interval in seconds, measured from the first match (`time_threshold`).
     pub period_s: i64,
-    /// Matches that are only counted before the first firing (`min_alerts`).
+    /// Number of matches that are counted without firing (`min_alerts`).
     pub min_alerts: u32,
-    /// Firings within the period (`max_alerts`).
+    /// Maximum number of firings per repeat interval (`max_alerts`).
     pub max_alerts: u32,
-    /// One sample without a match clears the count (`min_alerts_reset_counter`).
+    /// Whether a sample that does not match resets the match count (`min_alerts_reset_counter`).
     pub starts_over: bool,
-    /// The end of the trouble is told, too (`recovery_notify`).
+    /// Whether the alert recovers as soon as its condition is no longer met (`recovery_notify`).
     pub recovers: bool,
 }
 
@@ -23,20 +23,20 @@ impl Default for Limits {
     }
 }
 
-/// What an alert has seen.
+/// An alert's match and firing counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
-    /// Matches in this period (`internal_counter`).
+    /// Matches in the current repeat interval (`internal_counter`).
     pub matches: u32,
-    /// Firings in this period (`times_fired`).
+    /// Firings in the current repeat interval (`times_fired`).
     pub fired: u32,
-    /// When it fired last, Unix seconds.
+    /// Time of the last firing, in Unix seconds.
     pub last_fired: i64,
-    /// When the period began, Unix seconds (`last_reference`).
+    /// Start of the current repeat interval, in Unix seconds (`last_reference`).
     pub since: i64,
 }
 
-/// What follows when an alert's condition does not hold.
+/// The result of an evaluation in which the alert's condition is not met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// The alert had not fired, or stays fired until its repeat interval ends.
@@ -51,7 +51,7 @@ pub(super) enum Step {
 }
 
 impl Counters {
-    /// The counters after an evaluation at `time` (Unix seconds) in which the condition does not hold.
+    /// Returns the counters after an evaluation at `time` (Unix seconds) in which the condition is not met.
     pub(super) fn recover(self, limits: &Limits, time: i64) -> (Counters, Step) {
         let is_over = time > self.since + limits.period_s;
         let cleared = Counters { matches: 0, fired: 0, ..self };

@@ -1,32 +1,33 @@
-//! Planned downtimes: alerts of what they cover are held back.
+//! Scheduled downtimes, which suppress the alerts of the modules in their scope.
 
 use super::Scope;
 use crate::time::{Crontab, format_duration, format_time_range};
 use jiff::tz::TimeZone;
 
-/// A time in which nobody is told (`tplanned_downtime`).
+/// A period in which no notifications are sent (`tplanned_downtime`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Downtime {
-    /// Its number.
+    /// The downtime's id.
     pub id: u32,
-    /// Why, in words.
+    /// The reason for the downtime.
     pub name: String,
-    /// Who planned it.
+    /// The user who scheduled it.
     pub user: String,
-    /// What it covers.
+    /// The modules that it applies to.
     pub scope: Scope,
-    /// Unix seconds; of a repeated one: it does not begin earlier.
+    /// Start, in Unix seconds. For a recurring downtime, the earliest start.
     pub from: i64,
-    /// Unix seconds; 0 = without end, of a repeated one only.
+    /// End, in Unix seconds; 0 = no end (recurring downtimes only).
     pub to: i64,
-    /// When a recurring one starts, as [`Crontab::from_stored`] reads it; empty = it happens once.
+    /// Schedule of a recurring downtime, in the syntax of [`Crontab::from_stored`]; empty = one-time.
     pub cron: String,
-    /// How long a repeated one lasts.
+    /// Duration of each occurrence, in seconds.
     pub length_s: i64,
 }
 
 impl Downtime {
-    /// If the downtime is active at the Unix time `now`: when it ends. Its length is elapsed time, whatever the clocks do.
+    /// Returns the end of the downtime if it is active at the Unix time `now`. Durations are elapsed time and
+    /// ignore clock changes.
     pub fn active_until(&self, now: i64, zone: &TimeZone) -> Option<i64> {
         let is_planned = self.from <= now && (self.to == 0 || now < self.to);
         if !is_planned || self.cron.is_empty() {
@@ -36,7 +37,7 @@ impl Downtime {
         Some(start + self.length_s)
     }
 
-    /// The schedule in words, with the current or next occurrence.
+    /// Describes the schedule, including the current or next occurrence.
     pub fn describe(&self, now: i64, zone: &TimeZone) -> String {
         let length = format_duration(u32::try_from(self.length_s).unwrap_or(u32::MAX));
         if self.cron.is_empty() {
@@ -96,7 +97,7 @@ mod tests {
         let ended = Downtime { to: saturday_1_utc, ..weekly.clone() };
         assert_eq!(ended.active_until(saturday_1_utc + 60, &zone), None);
 
-        // From 22:00 for eight hours, in the night in which the clocks go forward.
+        // Eight hours from 22:00, in the night when the clocks go forward.
         let night = Downtime { cron: "0 22 * * 6".into(), length_s: 8 * 3600, ..Downtime::default() };
         let start = "2027-03-27T21:00:00Z".parse::<jiff::Timestamp>().unwrap().as_second();
         let (end, at) = (Some(start + 8 * 3600), |after: i64| night.active_until(start + after, &zone));

@@ -1,17 +1,17 @@
 //! Alert evaluation: from module state, rules, suppression and time to notifications (docs/alerts.md).
 //!
 //! ```text
-//! sample, silence, changed setting, timer ─► Evaluator ─► transition (one rule, one module) ─► Output
+//! sample, no data, changed setting, timer ─► Evaluator ─► transition (one rule, one module) ─► Output
 //! ```
 //!
-//! [`transition`] is a pure function. Running it again with the same inputs changes nothing, so callers run it whenever an
-//! input may have changed. The [`Evaluator`] remembers which modules wait for a time or for the end of a suppression, so
-//! that nothing has to scan all modules.
+//! [`transition`] is a pure function. Running it again with the same inputs changes nothing, so callers run
+//! it whenever an input may have changed. The [`Evaluator`] tracks which modules are waiting for a timer or
+//! for a suppression to end, so that no full scan of the modules is needed.
 //!
 //! Invariants:
-//! - A condition that holds and is not suppressed has been notified to each channel of its rule.
-//! - Each channel that was sent a trigger is sent one resolve, unless the rule has recovery switched off. Alerts of deleted
-//!   modules and rules are no longer evaluated; the outbox resolves them.
+//! - If a condition is met and not suppressed, each channel of its rule has been notified.
+//! - Each channel that was sent a trigger is sent one resolve, unless the rule has recovery disabled. Alerts
+//!   of deleted modules and rules are no longer evaluated; the outbox resolves them.
 
 mod agent;
 mod evaluator;

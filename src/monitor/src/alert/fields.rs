@@ -1,20 +1,21 @@
-//! What an action says: its own texts, or those of the template.
+//! Resolves the text fields of an action, falling back to those of the template.
 
 use serde::{Deserialize, Serialize};
 
-/// Texts of an action or a template: `field1` to `field20`, and the same for the end of the trouble.
+/// The text fields of an action or a template: `field1` to `field20`, and their recovery counterparts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fields {
-    /// When it fires.
+    /// Texts used when the alert fires.
     pub fired: Vec<String>,
-    /// When the trouble is over.
+    /// Texts used when the alert recovers.
     pub recovered: Vec<String>,
 }
 
-/// Number of fields.
+/// Number of text fields.
 const FIELDS: usize = 20;
 
-/// All texts, before their macros are replaced.
+/// Returns all field texts, with macros not yet expanded. The action's fields take precedence over the
+/// template's.
 pub fn texts(action: &Fields, template: &Fields, recovers: bool) -> Vec<String> {
     let of = |list: &[String], at: usize| list.get(at).filter(|text| !text.is_empty()).cloned();
     let text = |at: usize| {
@@ -24,7 +25,7 @@ pub fn texts(action: &Fields, template: &Fields, recovers: bool) -> Vec<String> 
         }
         let own = of(&action.recovered, at).or_else(|| of(&template.recovered, at));
         own.unwrap_or_else(|| match fired() {
-            // The first one is often an address.
+            // The first field is often an address, so it gets no prefix.
             text if at == 0 || text.is_empty() => text,
             text => format!("[RECOVER]{text}"),
         })

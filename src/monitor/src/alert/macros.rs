@@ -1,10 +1,10 @@
-//! `_macros_` in texts.
+//! Expansion of `_macros_` in texts.
 
 use std::collections::BTreeMap;
 
-/// Replaces what stands between underscores. Names that are not known stay; one in other letter case than it is known
-/// by becomes nothing. In a text that stands in quotes as a whole, as a word of a command line does, each value is
-/// quoted for the shell.
+/// Expands the macros in a text. Unknown names are left unchanged; a known name in the wrong letter case
+/// expands to nothing. If the whole text is quoted, like a command-line argument, each value is quoted for
+/// the shell.
 pub fn expand(text: &str, macros: &BTreeMap<String, String>) -> String {
     let quote = ['"', '\'']
         .into_iter()
@@ -12,7 +12,7 @@ pub fn expand(text: &str, macros: &BTreeMap<String, String>) -> String {
     replaced(text, macros, quote)
 }
 
-/// The same; `quote`: the one that each value is quoted for.
+/// Expands macros like [`expand`]. `quote` is the enclosing quote character for which each value is escaped.
 pub(super) fn replaced(text: &str, macros: &BTreeMap<String, String>, quote: Option<char>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

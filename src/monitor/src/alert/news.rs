@@ -1,40 +1,42 @@
-//! What a message is about, as it was when the alert fired.
+//! The payload of a notification: a snapshot taken when the alert fired.
 
 use super::{Fields, Rule, Subject, expand, texts};
 use crate::{Status, shown_value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Stored as JSON (`tmessage.news`): fields are added, never changed.
+/// The content of a notification. Stored as JSON (`tmessage.news`): fields may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct News {
-    /// Name of the agent as it is shown.
+    /// The agent's display name.
     pub agent: String,
-    /// Name of the module.
+    /// The module's name.
     pub module: String,
-    /// State of the module.
+    /// The module's status.
     pub status: Status,
-    /// Its value, with the unit.
+    /// The formatted value, with its unit.
     pub value: String,
-    /// The value as it came.
+    /// The unformatted value.
     pub data: String,
-    /// The limit that makes its state: `critical from 90 %`; empty = none.
+    /// The threshold that caused the status, such as `critical at ≥ 90 %`; empty = none.
     pub limit: String,
-    /// Since when it has this state, Unix seconds.
+    /// Time of the last status change, in Unix seconds.
     pub since: i64,
-    /// Name of the rule.
+    /// The rule's name.
     pub rule: String,
-    /// Firings until now.
+    /// Number of firings so far.
     pub fired: u32,
-    /// What the rule wants to be said, with its macros replaced; empty = the usual.
+    /// The rule's custom text, with macros expanded; empty = the default text.
     pub text: String,
-    /// When the problem began, Unix seconds; the same in its trigger and its resolve. 0 in rows of earlier releases.
+    /// When the problem began, in Unix seconds; the same in its trigger and its resolve. 0 in rows written by
+    /// earlier releases.
     pub began: i64,
     /// Why the last check or sample failed, as the console shows it; empty if it did not.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// The rule's condition if it tests the value and not the status, such as `above 90`. The status may then be normal.
+    /// The rule's condition if it tests the value rather than the status, such as `above 90`. The status may
+    /// then be normal.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub condition: String,
     /// The rule's priority: `critical`, `warning`, `normal`, `informational` or `maintenance`. Empty in rows of earlier
@@ -44,29 +46,30 @@ pub struct News {
     /// The rule's description.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// In a resolve: what ended the problem if the module did not recover, such as `the module was deleted`.
+    /// In a resolve: why the problem ended if the module did not recover, such as `the module was deleted`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolution: String,
-    /// An operator forced the alert. No problem exists, and its resolve follows immediately.
+    /// Whether an operator forced the alert. No problem exists, and the resolve follows immediately.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub forced: bool,
-    /// The module is unknown because its whole agent stopped reporting; in a resolve, it was.
+    /// Whether the module is (in a resolve: was) unknown because its whole agent stopped reporting.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub agent_silent: bool,
-    /// Macros that no other field holds.
+    /// Macro values that are not stored in another field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub more: BTreeMap<String, String>,
 }
 
-/// Characters of a value that are kept for a message.
+/// Maximum characters of the value, the reason and each custom text.
 const LONGEST: usize = 2_000;
-/// And of each of the other macros.
+/// Maximum characters of each other macro value.
 const SHORT: usize = 200;
-/// Decimals of a value in a text.
+/// Decimal places of a value in a macro.
 const DECIMALS: usize = 3;
 
 impl News {
-    /// The content of a rule's notification about a module. `previous` is the value before the current one, if it is known.
+    /// Builds the payload of a rule's notification about a module. `previous` is the previous value, if
+    /// known.
     pub(super) fn of(
         rule: &Rule,
         subject: &Subject<'_>,
@@ -109,7 +112,7 @@ impl News {
         news
     }
 
-    /// Where the limit lies that it names, to draw it. None for limits of changes and of texts.
+    /// Returns the bounds of the threshold, for drawing it. Empty for percentage-change and text thresholds.
     pub fn bounds(&self) -> Vec<f64> {
         let state = self.status.word();
         let end =
@@ -142,14 +145,14 @@ impl News {
         ]
     }
 
-    /// All macros, for those who hear of it later.
+    /// Returns all macro values, for expansion when the notification is sent.
     pub fn macros(&self) -> BTreeMap<String, String> {
         let own = self.own().into_iter().map(|(name, value)| (name.to_owned(), value));
         self.more.clone().into_iter().chain(own).collect()
     }
 }
 
-/// The macros of the agent, the module and the rule.
+/// Returns the macros of the agent, the module and the rule.
 fn macros(rule: &Rule, subject: &Subject<'_>, before: Option<&str>, fired: u32) -> BTreeMap<String, String> {
     let Subject { agent, id, module, state } = subject;
     let check = module.check.as_ref();

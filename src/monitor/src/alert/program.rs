@@ -1,76 +1,79 @@
-//! Programs of one's own, as a person types them: `command: page-me --urgent "_module_ on _agent_"`.
+//! Parses command targets: `command: page-me --urgent "_module_ on _agent_"`.
 
 use super::macros::replaced;
 use crate::channel::strip_prefix;
 use crate::words::short;
 use std::collections::BTreeMap;
 
-/// Characters of a program's name, and how many arguments it gets.
+/// Maximum length of a command name, and maximum number of arguments.
 const NAME: usize = 64;
 const ARGUMENTS: usize = 50;
-/// Characters of a value in an argument.
+/// Maximum characters of a macro value in an argument.
 const VALUE: usize = 500;
 const SCHEME: &str = "command:";
 
-/// A program that is run for a message.
+/// A command that is run for each notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Program {
-    /// Name of its file in the folder of commands.
+    /// The command's file name in the commands directory.
     pub name: String,
-    /// As typed, with macros.
+    /// The arguments, with macros not yet expanded.
     pub arguments: Vec<String>,
 }
 
 impl Program {
-    /// `None` = the address is of another kind.
+    /// Parses a command target. Returns `None` if `to` is another type of target.
     ///
     /// # Errors
-    /// In words.
+    /// If the name is missing or invalid, a quote is not closed, or there are too many arguments.
     pub fn typed(to: &str) -> Option<Result<Program, String>> {
         Some(Program::read(strip_prefix(to.trim(), SCHEME)?))
     }
 
-    /// `NAME ARGUMENT…`; what stands in quotes is one argument.
+    /// Parses `NAME ARGUMENT…`. Quoted text is a single argument.
     pub(super) fn read(text: &str) -> Result<Program, String> {
         let mut arguments = words(text)?.into_iter();
-        let name = arguments.next().ok_or("which program? Write command: NAME ARGUMENT…")?;
+        let name = arguments.next().ok_or("the command name is missing; use command: NAME ARGUMENT…")?;
         if !is_name(&name) {
             return Err(format!(
-                "{name:?} is no name of a program: it is the name of a file in the folder of commands, without a path"
+                "{name:?} is not a valid command name; use the name of a file in the commands \
+                 directory, without a path"
             ));
         }
         let arguments: Vec<String> = arguments.collect();
         match arguments.len() {
-            some if some > ARGUMENTS => Err(format!("{some} arguments, {ARGUMENTS} are possible")),
+            some if some > ARGUMENTS => Err(format!("too many arguments ({some}); the maximum is {ARGUMENTS}")),
             _ => Ok(Program { name, arguments }),
         }
     }
 
-    /// What the program is given. Each argument stays one, whatever the values hold.
+    /// Returns the arguments with their macros expanded. Each remains a single argument, whatever the values
+    /// contain.
     pub fn filled(&self, macros: &BTreeMap<String, String>) -> Vec<String> {
         let macros = macros.iter().map(|(name, value)| (name.clone(), short(&plain(value), VALUE))).collect();
         self.arguments.iter().map(|argument| filled(argument, &macros)).collect()
     }
 }
 
-/// Letters, digits, `.`, `_` and `-`; no option, no hidden file, no path.
+/// Returns whether `name` has only letters, digits, `.`, `_` and `-`, and is not an option, a hidden file or
+/// a path.
 fn is_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.len() <= NAME && name.chars().all(is_plain)
 }
 
-/// No line ends, no other control characters.
+/// Replaces line breaks and other control characters with spaces.
 fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 fn filled(argument: &str, macros: &BTreeMap<String, String>) -> String {
     let text = replaced(argument, macros, None);
-    // Programs take `-x` for an option. A number with a blank before it is still that number.
+    // The command would parse `-x` as an option. A leading space prevents that and does not change a number.
     if text.starts_with('-') && !argument.starts_with('-') { format!(" {text}") } else { text }
 }
 
-/// Parted by blanks; `"…"` and `'…'` hold blanks, and nothing else has a meaning.
+/// Splits text at whitespace. `"…"` and `'…'` may enclose whitespace; no other character is special.
 fn words(text: &str) -> Result<Vec<String>, String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for c in text.chars() {
@@ -86,7 +89,7 @@ fn words(text: &str) -> Result<Vec<String>, String> {
     }
     words.extend(word);
     match quote {
-        Some(open) => Err(format!("a quote {open} is not closed")),
+        Some(open) => Err(format!("a quotation mark ({open}) is not closed")),
         None => Ok(words),
     }
 }

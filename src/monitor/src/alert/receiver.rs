@@ -1,35 +1,35 @@
-//! Programs that take short records, as a person types them: `syslog://log.example.org`, `snmp://nms.example.org:162`,
+//! Parses syslog and SNMP trap targets: `syslog://log.example.org`, `snmp://nms.example.org:162`,
 //! `snmp://elpis@nms.example.org?auth=sha256&priv=aes128`.
 
 use super::relay::host_and_port;
 
-/// Who takes records.
+/// A syslog server or an SNMP trap receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receiver {
-    /// In which form, and how they get there.
+    /// The protocol and transport.
     pub form: Form,
-    /// Name or address.
+    /// Host name or IP address.
     pub host: String,
-    /// Port.
+    /// Port number.
     pub port: u16,
-    /// Who sends traps; `None` = version 2c, which knows a community only.
+    /// The SNMPv3 user; `None` = SNMPv2c, which uses only a community.
     pub user: Option<TrapUser>,
 }
 
-/// A user of SNMP version 3, without the passwords.
+/// An SNMPv3 user, without its passwords.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrapUser {
-    /// Name.
+    /// The user name.
     pub name: String,
-    /// How traps are signed.
+    /// The authentication protocol.
     pub hash: Hash,
-    /// How they are encrypted; `None` = they are not.
+    /// The privacy (encryption) protocol; `None` = no encryption.
     pub cipher: Option<Cipher>,
 }
 
-/// Signs traps.
+/// An SNMPv3 authentication protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
-#[allow(missing_docs)] // their names
+#[allow(missing_docs)] // algorithm names
 pub enum Hash {
     Md5,
     Sha1,
@@ -39,25 +39,25 @@ pub enum Hash {
     Sha512,
 }
 
-/// Encrypts traps.
+/// An SNMPv3 privacy (encryption) protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)] // their names
+#[allow(missing_docs)] // algorithm names
 pub enum Cipher {
     Aes128,
     Aes192,
     Aes256,
 }
 
-/// Form and carrier of records.
+/// The protocol and transport of a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// `syslog://`: syslog, a datagram each.
+    /// `syslog://`: syslog over UDP, one datagram per message.
     Datagrams,
-    /// `syslog+tcp://`: syslog over a connection.
+    /// `syslog+tcp://`: syslog over TCP.
     Connection,
-    /// `syslog+tls://`: the same, encrypted.
+    /// `syslog+tls://`: syslog over TLS.
     Encrypted,
-    /// `snmp://`: SNMP traps, version 2c, or 3 with a user.
+    /// `snmp://`: SNMPv2c traps, or SNMPv3 traps if a user is given.
     Traps,
 }
 
@@ -68,7 +68,8 @@ const FORMS: [(&str, Form, u16); 4] = [
     ("snmp", Form::Traps, 162),
 ];
 
-/// Names without dashes and letter case; net-snmp writes `SHA-256` and `AES`.
+/// Protocol names in lower case and without hyphens. Input is normalised to match, because net-snmp writes
+/// `SHA-256` and `AES`.
 const HASHES: [(&str, Hash); 6] = [
     ("md5", Hash::Md5),
     ("sha", Hash::Sha1),
@@ -77,26 +78,27 @@ const HASHES: [(&str, Hash); 6] = [
     ("sha384", Hash::Sha384),
     ("sha512", Hash::Sha512),
 ];
-/// With the shortest hash that makes a key of that length: beyond it, programs disagree on how to make one.
+/// Ciphers, each with the shortest hash that yields a key of its length. A shorter hash would require key
+/// extension, on which implementations disagree.
 const CIPHERS: [(&str, Cipher, Hash); 4] = [
     ("aes", Cipher::Aes128, Hash::Md5),
     ("aes128", Cipher::Aes128, Hash::Md5),
     ("aes192", Cipher::Aes192, Hash::Sha224),
     ("aes256", Cipher::Aes256, Hash::Sha256),
 ];
-/// Shortest password (RFC 3414, 11.2).
+/// Minimum password length (RFC 3414, section 11.2).
 const PASSWORD: usize = 8;
 
 impl TrapUser {
-    /// `name`, and what follows the `?`.
+    /// Parses a user name and the URL's query string.
     fn typed(name: &str, options: &str) -> Result<TrapUser, String> {
         if name.contains(':') {
-            return Err("a password has no place in the address: it is the way's key".to_owned());
+            return Err("the URL must not contain a password; set the password as the channel's key".to_owned());
         }
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         if name.is_empty() || name.len() > 32 || !name.chars().all(is_plain) {
             return Err(format!(
-                "{name:?} is no name of an SNMP user: it has 1 to 32 letters, digits, - . or _"
+                "{name:?} is not a valid SNMP user name; use 1 to 32 letters, digits, - . or _"
             ));
         }
         let (mut hash, mut cipher) = (Some(Hash::Sha256), Some((Cipher::Aes128, Hash::Md5)));
@@ -109,32 +111,34 @@ impl TrapUser {
                 "priv" => {
                     let found = CIPHERS.iter().find(|(name, ..)| *name == plain);
                     let (_, which, least) = found.ok_or_else(|| {
-                        format!("priv={value} is not known; there are aes128, aes192, aes256 and none")
+                        format!("priv={value} is not supported; use aes128, aes192, aes256 or none")
                     })?;
                     cipher = Some((*which, *least));
                 }
-                _ => return Err(format!("the option {key:?} is not known; write ?auth=sha256&priv=aes128")),
+                _ => return Err(format!("unknown option {key:?}; use ?auth=sha256&priv=aes128")),
             }
         }
-        let hash = hash.ok_or("auth is one of md5, sha, sha224, sha256, sha384 and sha512")?;
+        let hash = hash.ok_or("auth must be one of md5, sha, sha224, sha256, sha384 or sha512")?;
         if cipher.is_some_and(|(_, least)| hash < least) {
-            return Err("aes192 needs auth=sha224 or a longer one, and aes256 auth=sha256".to_owned());
+            return Err("aes192 requires auth=sha224 or stronger, and aes256 requires auth=sha256 or stronger".to_owned());
         }
         Ok(TrapUser { name: name.to_owned(), hash, cipher: cipher.map(|(cipher, _)| cipher) })
     }
 
-    /// The passwords in a way's key: for signing and for encrypting. A single one is for both.
+    /// Splits a channel's key into the authentication and privacy passwords. A single password is used for
+    /// both.
     ///
     /// # Errors
-    /// In words.
+    /// If a password is too short, or there are more than two.
     pub fn passwords<'a>(&self, key: &'a str) -> Result<(&'a str, &'a str), String> {
         let key = key.trim();
         let (signs, encrypts) = key.split_once(' ').unwrap_or((key, key));
         let encrypts = encrypts.trim_start();
         if signs.len() < PASSWORD || encrypts.len() < PASSWORD || encrypts.contains(' ') {
             return Err(format!(
-                "the SNMP user {} needs a password of {PASSWORD} characters at least: set it as the way's key. Two with a \
-                 blank between them: the first one signs, the second one encrypts",
+                "the SNMP user {} needs a password of at least {PASSWORD} characters; set it as the \
+                 channel's key. To use separate passwords, enter the authentication password, a space \
+                 and the privacy password",
                 self.name
             ));
         }
@@ -143,10 +147,10 @@ impl TrapUser {
 }
 
 impl Receiver {
-    /// `None` = the address is of another kind.
+    /// Parses a syslog or SNMP target. Returns `None` if `to` is another type of target.
     ///
     /// # Errors
-    /// In words.
+    /// If the host, the port, the user or an option is invalid.
     pub fn typed(to: &str) -> Option<Result<Receiver, String>> {
         let (scheme, whole) = to.split_once("://")?;
         let (_, form, usual) = FORMS.into_iter().find(|(name, ..)| name.eq_ignore_ascii_case(scheme))?;
@@ -203,11 +207,11 @@ mod tests {
             assert_eq!(Receiver::typed(to).unwrap().unwrap().user, Some(user), "{to}");
         }
         for (to, part) in [
-            ("snmp://elpis:secret-1@nms", "the way's key"),
-            ("snmp://@nms", "no name of an SNMP user"),
-            ("snmp://elpis@nms?auth=none", "auth is one of"),
-            ("snmp://elpis@nms?priv=des", "there are aes128"),
-            ("snmp://elpis@nms?auth=sha&priv=aes256", "aes256 auth=sha256"),
+            ("snmp://elpis:secret-1@nms", "the channel's key"),
+            ("snmp://@nms", "not a valid SNMP user name"),
+            ("snmp://elpis@nms?auth=none", "auth must be one of"),
+            ("snmp://elpis@nms?priv=des", "use aes128"),
+            ("snmp://elpis@nms?auth=sha&priv=aes256", "aes256 requires auth=sha256"),
             ("snmp://elpis@nms?level=authPriv", "?auth=sha256&priv=aes128"),
             ("snmp://elpis@", "[USER@]HOST:PORT"),
         ] {

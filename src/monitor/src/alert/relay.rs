@@ -1,36 +1,36 @@
-//! Mail relays as a person types them: `smtp://mail.example.org:587, smtps://backup.example.org`.
+//! Parses lists of SMTP servers: `smtp://mail.example.org:587, smtps://backup.example.org`.
 
-/// A server that takes mail.
+/// An outgoing SMTP server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relay {
-    /// Name or address.
+    /// Host name or IP address.
     pub host: String,
-    /// Port.
+    /// Port number.
     pub port: u16,
     /// How the connection is encrypted.
     pub encryption: Encryption,
-    /// `?auth=none`: the server is used without the login that the others share.
+    /// Whether `?auth=none` is set: the server is used without the credentials that the other servers share.
     pub is_anonymous: bool,
 }
 
-/// How a connection to a relay is encrypted.
+/// How a connection to an SMTP server is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encryption {
-    /// `smtp://`: by STARTTLS where the relay offers it.
+    /// `smtp://`: STARTTLS if the server offers it.
     Offered,
-    /// `smtp+starttls://`: by STARTTLS, or nothing is sent.
+    /// `smtp+starttls://`: STARTTLS is required; without it, nothing is sent.
     Required,
-    /// `smtps://`: from its begin.
+    /// `smtps://`: TLS from the start of the connection.
     Whole,
 }
 
 const MOST: usize = 10;
 
 impl Relay {
-    /// A list with commas; they are tried in their order.
+    /// Parses a comma-separated list of servers, in the order in which they are tried.
     ///
     /// # Errors
-    /// In words.
+    /// If a URL is invalid or contains credentials, or there are too many servers.
     pub fn list(typed: &str) -> Result<Vec<Relay>, String> {
         // Checked before splitting, because a password may contain a comma. No error repeats the input.
         if typed.contains('@') {
@@ -43,7 +43,7 @@ impl Relay {
             })
         };
         let list = entries.enumerate().map(parse).collect::<Result<Vec<_>, _>>()?;
-        if list.len() > MOST { Err(format!("more than {MOST} SMTP servers")) } else { Ok(list) }
+        if list.len() > MOST { Err(format!("too many SMTP servers; the maximum is {MOST}")) } else { Ok(list) }
     }
 
     fn parse(text: &str) -> Option<Relay> {
@@ -56,23 +56,23 @@ impl Relay {
             _ => return None,
         };
         let (host, port) = host_and_port(authority, default_port)?;
-        // Port 465 expects TLS from the start (RFC 8314), and would stay silent otherwise.
+        // Port 465 expects implicit TLS (RFC 8314) and never sends a plain-text greeting.
         let encryption = if scheme.is_empty() && port == 465 { Encryption::Whole } else { encryption };
         Some(Relay { host, port, encryption, is_anonymous })
     }
 }
 
-/// `HOST`, `HOST:PORT`, `[2001:db8::1]:PORT`; `None` = it is something else.
+/// Parses `HOST`, `HOST:PORT` or `[2001:db8::1]:PORT`. Returns `None` for anything else.
 pub(super) fn host_and_port(place: &str, usual: u16) -> Option<(String, u16)> {
     let place = place.trim_end_matches('/');
-    // An IPv6 address has colons of its own, and stands in brackets.
+    // An IPv6 address contains colons and is enclosed in brackets.
     let (host, port) = match place.rsplit_once(':').filter(|(_, port)| !port.contains(']')) {
         Some((host, port)) => (host, port.parse().ok()?),
         None => (place, usual),
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let is_ipv6 = host.parse::<std::net::Ipv6Addr>().is_ok();
-    // A final dot makes a name absolute.
+    // A trailing dot marks a fully qualified name.
     let (name, root) = host.strip_suffix('.').map_or((host, ""), |name| (name, "."));
     let host = if is_ipv6 { host.to_owned() } else { crate::channel::ascii_host(name)? + root };
     (port != 0).then_some((host, port))

@@ -1,31 +1,31 @@
-//! Ways that take turns: `weekly: Kim, Robin`, `daily 09:00: Kim, Robin, Alex`.
+//! On-call rotations of channels: `weekly: Kim, Robin`, `daily 09:00: Kim, Robin, Alex`.
 
 use crate::time::{format_time_of_day, parse_time_of_day};
 
 const DAY_S: i64 = 86_400;
-/// The first day of Unix time, counted from Monday.
+/// The weekday of the Unix epoch, counted from Monday.
 const THURSDAY: i64 = 3;
-/// Follows the name of the member who is to be on call from now on.
+/// Suffix that marks the member who should be on call from now on.
 const NOW_MARK: &str = "(now)";
 
-/// Who is on call when.
+/// An on-call rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rota {
-    /// Length of a turn; a week begins on Monday.
+    /// Length of a shift in days. A weekly shift begins on Monday.
     days: i64,
-    /// When it begins, seconds since midnight.
+    /// Handover time, in seconds since midnight.
     at_s: u32,
-    /// Names of ways, in their order.
+    /// The members' channel names, in rotation order.
     pub ways: Vec<String>,
 }
 
 impl Rota {
-    /// Reads a stored rotation; `None` = the text is another kind of destination.
+    /// Parses a stored rotation. Returns `None` if `to` is another type of target.
     ///
     /// # Errors
-    /// If it has no members, or no valid handover time.
+    /// If the rotation has no members or an invalid handover time.
     pub fn typed(to: &str) -> Option<Result<Rota, String>> {
-        // Earlier releases stored times such as 08:75, and took them for the next full hour.
+        // Earlier releases stored times such as 08:75 and treated them as the next full hour.
         let next_hour = |time: &str| {
             let (hour, minute) = time.split_once(':')?;
             minute.parse::<u32>().ok().filter(|minute| *minute >= 60)?;
@@ -44,10 +44,10 @@ impl Rota {
             "weekly" => 7,
             _ => return None,
         };
-        // The first colon that does not belong to a time.
+        // Find the first colon that is not part of a time.
         let rest = &to[word.len()..];
         let is_end = |(at, _): &(usize, &str)| !rest[at + 1..].starts_with(|c: char| c.is_ascii_digit());
-        let odd = || format!("{to:?} names nobody; write weekly: Kim, Robin, or daily 09:00: Kim, Robin");
+        let odd = || format!("a member is missing in {to:?}; use weekly: Kim, Robin, or daily 09:00: Kim, Robin");
         let Some((end, _)) = rest.match_indices(':').find(is_end) else { return Some(Err(odd())) };
         let (time, names) = (rest[..end].trim().trim_start_matches("at "), &rest[end + 1..]);
         let at_s = if time.is_empty() { Ok(0) } else { parse_time(time) };
@@ -61,13 +61,15 @@ impl Rota {
         })
     }
 
-    /// The text to store when a user enters `to` in place of `previous`; `None` = `to` is not a rotation.
+    /// Returns the text to store when a user replaces `previous` with `to`, or `None` if `to` is not a
+    /// rotation.
     ///
-    /// The position in the list decides who is on call, so the list is rotated until the current shift stays with the member
-    /// who has it: the one marked `(now)`, or else the first of the previous order who is still a member.
+    /// The position in the list determines who is on call, so the list is rotated to keep the current shift
+    /// with the right member: the one marked `(now)`, or else the first in the previous order who is still a
+    /// member.
     ///
     /// # Errors
-    /// As [`Rota::typed`], and if several members are marked.
+    /// As [`Rotation::from_stored`], and if several members are marked.
     pub fn edited(to: &str, previous: &str, local_s: i64) -> Option<Result<String, String>> {
         let mut rota = match Rota::parse(to, parse_time_of_day)? {
             Ok(rota) => rota,
@@ -101,17 +103,17 @@ impl Rota {
         )))
     }
 
-    /// The index of the member who is on call.
+    /// Returns the index of the member who is on call.
     fn slot(&self, local_s: i64) -> usize {
         usize::try_from(self.turn(local_s).rem_euclid(self.ways.len().max(1) as i64)).unwrap_or(0)
     }
 
-    /// Who is on call, then those who come next. `local_s`: local Unix seconds.
+    /// Returns the member who is on call at `local_s` (local Unix seconds), followed by the others in order.
     pub fn on_call(&self, local_s: i64) -> impl Iterator<Item = &str> {
         self.ways.iter().cycle().skip(self.slot(local_s)).take(self.ways.len()).map(String::as_str)
     }
 
-    /// When the next turn begins, local Unix seconds.
+    /// Returns the end of the current shift, in local Unix seconds.
     pub fn turn_ends(&self, local_s: i64) -> i64 {
         ((self.turn(local_s) + 1) * self.days - THURSDAY) * DAY_S + i64::from(self.at_s)
     }
@@ -137,11 +139,11 @@ mod tests {
         assert_eq!(who(&weekly, MONDAY + 7 * DAY_S - 1), first);
         assert_ne!(who(&weekly, MONDAY + 7 * DAY_S), first);
         assert_ne!(who(&weekly, MONDAY - 1), first);
-        assert_eq!(weekly.on_call(MONDAY).count(), 2, "and who stands in");
+        assert_eq!(weekly.on_call(MONDAY).count(), 2, "the other member follows as the backup");
         assert_eq!([MONDAY - 1, MONDAY].map(|at| weekly.turn_ends(at)), [MONDAY, MONDAY + 7 * DAY_S]);
         let daily = rota("daily 09:30: Kim, Robin, Alex");
         let on_call = [0, 9, 10, 34, 58].map(|hours| who(&daily, MONDAY + hours * 3600));
-        assert_eq!(on_call[0], on_call[1], "before half past nine");
+        assert_eq!(on_call[0], on_call[1], "no handover before 09:30");
         assert!(on_call[1] != on_call[2] && on_call[2] != on_call[3] && on_call[3] != on_call[1]);
         assert_eq!(on_call[4], on_call[1]);
         let half_past_nine = MONDAY + 9 * 3600 + 1800;
@@ -178,7 +180,7 @@ mod tests {
         assert_eq!(Rota::typed("kim@example.org"), None);
         assert_eq!(Rota::typed("weeklykim@example.org"), None);
         for odd in ["weekly", "weekly:", "daily 09:00", "weekly: Kim,, Robin"] {
-            assert!(Rota::typed(odd).unwrap().unwrap_err().contains("names nobody"), "{odd}");
+            assert!(Rota::typed(odd).unwrap().unwrap_err().contains("a member is missing"), "{odd}");
         }
     }
 }

@@ -18,46 +18,46 @@ pub const PRIORITIES: [(&str, Severity); 5] = [
 /// An alert rule (`talert_templates`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rule {
-    /// Its id; 0 until it is stored.
+    /// The rule's id; 0 until it is stored.
     pub id: u32,
-    /// It applies to no module.
+    /// Whether the rule is disabled. A disabled rule applies to no module.
     pub disabled: bool,
-    /// What it is for, or what to do when it fires.
+    /// The rule's purpose, or what to do when it fires.
     pub description: String,
-    /// The modules that it applies to.
+    /// The modules that the rule applies to.
     pub scope: Scope,
-    /// When it fires.
+    /// The condition, active hours and firing limits.
     pub template: Template,
-    /// The channels that it notifies.
+    /// The channels to notify.
     pub tells: Vec<Tell>,
-    /// They are sent a resolve, too.
+    /// Whether the channels are also sent a resolve.
     pub tells_end: bool,
-    /// Group wait: seconds for which its notifications are collected into one; 0 = each is sent at once.
+    /// Group wait: seconds for which notifications are collected into one; 0 = send each immediately.
     pub gather_s: u32,
     /// The first line of a trigger, with macros; empty = the default.
     pub text: String,
-    /// The same for a resolve.
+    /// The first line of a resolve, with macros; empty = the default.
     pub recovery_text: String,
 }
 
 /// The part of a rule that Pandora FMS calls an alert template.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Template {
-    /// Unique.
+    /// The rule's unique name.
     pub name: String,
-    /// What it fires on.
+    /// The condition on which the rule fires.
     pub condition: Condition,
-    /// The days and hours in which it fires.
+    /// The active days and hours.
     pub window: Window,
-    /// How often it fires.
+    /// The limits on how often the rule fires.
     pub limits: Limits,
-    /// The severity of its events.
+    /// The severity of the rule's events.
     pub priority: Severity,
-    /// The channel that is notified of a firing for which the rule has no other.
+    /// The channel to notify of a firing for which the rule has no other channel.
     pub default_action: Option<u32>,
     /// The macros `_field1_` to `_field3_`.
     pub fields: Fields,
-    /// It records no events.
+    /// Whether the rule's events are suppressed.
     pub disable_event: bool,
 }
 
@@ -67,11 +67,12 @@ pub struct Template {
 pub struct Tell {
     /// The channel's id (`talert_actions`).
     pub way: u32,
-    /// Escalation: it is notified only if the problem is still open and unacknowledged after this many seconds.
+    /// Escalation delay: the channel is notified only if the problem is still open and unacknowledged after
+    /// this many seconds.
     pub after_s: u32,
-    /// The first firing of which it is notified; 0 with `to` 0 = all.
+    /// The first firing to notify; 0 with `to` = 0 means all firings.
     pub from: u32,
-    /// The last one; less than `from` = no end.
+    /// The last firing to notify; less than `from` = no upper limit.
     pub to: u32,
 }
 
@@ -104,23 +105,23 @@ impl Default for Rule {
 }
 
 impl Rule {
-    /// The consecutive samples that must meet the condition before it fires.
+    /// Returns the number of consecutive samples that must meet the condition before the rule fires.
     pub fn required_samples(&self) -> u32 {
         self.template.limits.min_alerts.saturating_add(1)
     }
 
-    /// The name of its priority.
+    /// Returns the name of the rule's priority.
     pub fn priority_name(&self) -> &'static str {
         let named = PRIORITIES.iter().find(|(_, priority)| *priority == self.template.priority);
         named.map_or("critical", |(name, _)| name)
     }
 
-    /// The channels of the nth firing, each once.
+    /// Returns the channels to notify of the nth firing, without duplicates.
     pub(super) fn channels_for(&self, n: u32) -> Vec<Tell> {
         self.channels(|tell| tell.from <= n && (n <= tell.to || tell.to == 0 || tell.to < tell.from))
     }
 
-    /// The channels of all firings, each once.
+    /// Returns the channels of all firings, without duplicates.
     pub(super) fn all_channels(&self) -> Vec<Tell> {
         self.channels(|_| true)
     }

@@ -1,23 +1,24 @@
-//! Which modules are meant: by name, by agent, by group. New ones belong to it as they come.
+//! Selects modules by name, agent and group. New modules that match are included automatically.
 
 use crate::{Agent, GroupId};
 use serde::{Deserialize, Serialize};
 
-/// In names `*` stands for anything; letter case does not count. Commas part several names. Empty = all.
+/// A selection of modules. Names are comma-separated and case-insensitive, and `*` is a wildcard. An empty
+/// field matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
-    /// Names of modules.
+    /// Module name patterns.
     pub modules: String,
-    /// Names of agents, or those that they show.
+    /// Patterns for agent names or aliases.
     pub agents: String,
-    /// A group with all that stand in it.
+    /// The selected group and all its subgroups.
     pub groups: Vec<GroupId>,
 }
 
 impl Scope {
-    /// Whether a module of this agent is meant.
+    /// Returns whether the scope includes this module of the agent.
     pub fn covers(&self, agent: &Agent, module: &str) -> bool {
-        // A name may have commas of its own.
+        // A name may itself contain commas, so the list is also tried as a single pattern.
         let is_listed = |list: &str, name: &str| list.split(',').any(|pattern| fits(pattern.trim(), name));
         let fits = |list: &str, name: &str| list.is_empty() || fits(list, name) || is_listed(list, name);
         (self.groups.is_empty() || self.groups.contains(&agent.group))

@@ -1,4 +1,4 @@
-//! Rules as a person types them: `mon-fri`, `22:00-06:00`, `Kim, Robin after 15 min`.
+//! Parses and formats rule settings: `mon-fri`, `22:00-06:00`, `Kim, Robin after 15 min`.
 
 use super::{Tell, Window};
 use crate::time::{
@@ -11,16 +11,16 @@ pub(super) const DAYS: [&str; 7] =
     ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 impl Window {
-    /// Takes weekdays: `mon-fri`, `sat sun`; empty = all.
+    /// Sets the active weekdays from text such as `mon-fri` or `sat sun`; empty = every day.
     ///
     /// # Errors
-    /// In words.
+    /// If the input is not a list of weekdays.
     pub fn set_days(&mut self, typed: &str) -> Result<(), String> {
         self.days = parse_weekdays(typed)?;
         Ok(())
     }
 
-    /// As [`Window::set_days`] reads it; empty = all.
+    /// Formats the weekdays in the syntax that [`Window::set_days`] accepts; empty = every day.
     pub fn shown_days(&self) -> String {
         if self.days == [true; 7] {
             return String::new();
@@ -29,16 +29,16 @@ impl Window {
         on.collect::<Vec<_>>().join(" ")
     }
 
-    /// Takes hours: `08:00-18:00`, over midnight `22:00-06:00`; empty = the whole day.
+    /// Sets the active hours from text such as `08:00-18:00` or, overnight, `22:00-06:00`; empty = all day.
     ///
     /// # Errors
-    /// In words.
+    /// If the input is not a single range of hours.
     pub fn set_hours(&mut self, typed: &str) -> Result<(), String> {
         (self.from, self.to) = parse_hours(typed)?;
         Ok(())
     }
 
-    /// As [`Window::set_hours`] reads it.
+    /// Formats the hours in the syntax that [`Window::set_hours`] accepts.
     pub fn shown_hours(&self) -> String {
         if self.from == self.to {
             return String::new();
@@ -46,7 +46,7 @@ impl Window {
         format!("{}-{}", format_time_of_day(self.from), format_time_of_day(self.to))
     }
 
-    /// The days and hours in words: `Fri, 22:00 to 06:00 the next day, Europe/Madrid`.
+    /// Describes the days and hours: `Fri, 22:00 to 06:00 the next day, Europe/Madrid`.
     pub fn describe(&self, zone: &TimeZone) -> String {
         let (from, to) = (format_time_of_day(self.from), format_time_of_day(self.to));
         let hours = match self.to {
@@ -59,15 +59,16 @@ impl Window {
     }
 }
 
-/// Who is told, by the names of ways: `Kim, Robin after 15 min, Boss from 3 to 5`. The way's number stays 0.
+/// Parses a rule's channel list: `Kim, Robin after 15 min, Boss from 3 to 5`. Returns the channels by name,
+/// with their ids left at 0.
 ///
 /// # Errors
-/// In words.
+/// If a delay or a notification number is invalid.
 pub fn tells_typed(typed: &str) -> Result<Vec<(String, Tell)>, String> {
     let one = |text: &str| {
         let number = |text: &str| {
             let number = text.trim().parse::<u32>();
-            number.map_err(|_| format!("{text:?} is no number of a firing; write Kim from 2 to 5"))
+            number.map_err(|_| format!("{text:?} is not a notification number; use the format Kim from 2 to 5"))
         };
         let mut tell = Tell::default();
         let mut name = text.trim();
@@ -83,7 +84,7 @@ pub fn tells_typed(typed: &str) -> Result<Vec<(String, Tell)>, String> {
     typed.split(',').filter(|part| !part.trim().is_empty()).map(one).collect()
 }
 
-/// As [`tells_typed`] reads it.
+/// Formats a channel list in the syntax that [`parse_rule_channels`] accepts.
 pub fn tells_shown(tells: &[(String, Tell)]) -> String {
     let one = |(name, tell): &(String, Tell)| {
         let after = if tell.after_s > 0 {

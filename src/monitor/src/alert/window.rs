@@ -1,4 +1,4 @@
-//! When an alert may fire: weekdays, hours, special days.
+//! The active window of an alert rule: weekdays, hours and holidays.
 
 use super::day_at;
 use crate::time::offset_at;
@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 
 const DAY_S: u32 = 86_400;
 
-/// Times of a template, all local.
+/// The days and hours in which a rule may fire, in local time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Window {
-    /// Monday to Sunday.
+    /// Active weekdays, Monday to Sunday.
     pub days: [bool; 7],
-    /// Seconds since midnight; the same as `to` = the whole day, later = over midnight.
+    /// Start, in seconds since midnight. Equal to `to` = all day; greater than `to` = overnight.
     pub from: u32,
-    /// Seconds since midnight.
+    /// End, in seconds since midnight.
     pub to: u32,
-    /// Slots of each weekday, in place of all the others.
+    /// Time ranges for each weekday. If set, they override the other fields.
     pub schedule: Option<[Vec<Slot>; 7]>,
 }
 
@@ -26,28 +26,28 @@ impl Default for Window {
     }
 }
 
-/// A part of a day, both ends included; equal ends = the whole day.
+/// A time range within a day, including both ends; equal ends = all day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
-    /// Seconds since midnight.
+    /// Start, in seconds since midnight.
     pub from: u32,
-    /// Seconds since midnight; 0 = the end of the day.
+    /// End, in seconds since midnight; 0 = the end of the day.
     pub to: u32,
 }
 
 /// A local time of the week.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Local {
-    /// 0 = Monday.
+    /// The weekday; 0 = Monday.
     pub weekday: usize,
-    /// Since midnight.
+    /// Seconds since midnight.
     pub second: u32,
 }
 
 impl Local {
-    /// Of local Unix seconds: those of the clock on the wall.
+    /// Converts local (wall-clock) Unix seconds to a time of the week.
     pub fn at(seconds: i64) -> Local {
-        // The first day of Unix time was a Thursday.
+        // The Unix epoch was a Thursday.
         let weekday = (seconds.div_euclid(i64::from(DAY_S)) + 3).rem_euclid(7);
         let second = seconds.rem_euclid(i64::from(DAY_S));
         Local {
@@ -57,30 +57,31 @@ impl Local {
     }
 }
 
-/// What a calendar makes of a day.
+/// How the holiday calendar treats a day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Day {
-    /// What it is.
+    /// The day is not in the calendar.
     #[default]
     Plain,
-    /// It counts as this weekday; 0 = Monday.
+    /// The day is treated as this weekday; 0 = Monday.
     As(usize),
-    /// It counts as none.
+    /// The day is not treated as any weekday, so the window is closed.
     Holiday,
 }
 
-/// An entry of a calendar (`talert_special_days`).
+/// An entry of the holiday calendar (`talert_special_days`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpecialDay {
-    /// Group for which it holds, 0 = all.
+    /// The group that the entry applies to; 0 = all groups.
     pub group: u32,
-    /// Year, month, day; year 1 = each year.
+    /// Year, month and day; year 1 = every year.
     pub date: (i16, i8, i8),
     /// 1 to 7 = Monday to Sunday, 8 = holiday.
     pub code: u8,
 }
 
-/// What a calendar makes of a date, for templates of this group. A dated entry wins over a yearly one.
+/// Returns how the calendar treats a date for the rules of this group. An entry with a year takes precedence
+/// over a yearly one.
 pub fn special_day(calendar: &[SpecialDay], (year, month, day): (i16, i8, i8), group: u32) -> Day {
     let of = |year: i16| {
         let here = |entry: &&SpecialDay| entry.group == 0 || entry.group == group;
@@ -94,20 +95,21 @@ pub fn special_day(calendar: &[SpecialDay], (year, month, day): (i16, i8, i8), g
 }
 
 impl Window {
-    /// Whether `second` is in the part of an overnight window that is after midnight.
+    /// Returns whether `second` is in the part of an overnight window that is after midnight.
     fn began_yesterday(&self, second: u32) -> bool {
         self.schedule.is_none() && self.from > self.to && second < self.to
     }
 
-    /// Whether an alert may fire at `local_s`, wall-clock Unix seconds. A night belongs to the day on which it starts, also
-    /// for holidays.
+    /// Returns whether an alert may fire at `local_s` (local Unix seconds). A night belongs to the day on
+    /// which it starts, including for holidays.
     pub fn is_open_at(&self, local_s: i64, calendar: &[SpecialDay]) -> bool {
         let at = Local::at(local_s);
         let start_day_s = local_s - i64::from(if self.began_yesterday(at.second) { DAY_S } else { 0 });
         self.is_open(at, day_at(calendar, start_day_s))
     }
 
-    /// Whether an alert may fire then. `day` is what the calendar says of the day on which the window starts.
+    /// Returns whether an alert may fire at this time. `day` is how the calendar treats the day on which the
+    /// window starts.
     pub fn is_open(&self, at: Local, day: Day) -> bool {
         let weekday = match day {
             Day::Plain if self.began_yesterday(at.second) => (at.weekday + 6) % 7,
@@ -128,8 +130,8 @@ impl Window {
     }
 }
 
-/// Seconds until the hours begin again, as [`Window::set_hours`] reads them; 0 = it is one of them. `local_s`: local Unix
-/// seconds.
+/// Returns the seconds from `local_s` (local Unix seconds) until `hours` next begin, or 0 if the time is
+/// within them. `hours` is in the syntax of [`Window::set_hours`].
 fn closed_for_s(hours: &str, local_s: i64) -> i64 {
     let mut window = Window::default();
     let at = Local::at(local_s);
@@ -139,8 +141,8 @@ fn closed_for_s(hours: &str, local_s: i64) -> i64 {
     (i64::from(window.from) - i64::from(at.second)).rem_euclid(i64::from(DAY_S))
 }
 
-/// Seconds from the Unix time `now` until a channel's hours start again; 0 = it is within them. A clock change ends the wait
-/// early, so that the caller asks again with the new offset.
+/// Returns the seconds from the Unix time `now` until a channel's active hours next begin, or 0 if `now` is
+/// within them. A clock change ends the wait early, so that the caller recomputes it with the new offset.
 pub fn seconds_until_open(hours: &str, now: i64, zone: &TimeZone) -> i64 {
     let wait_s = closed_for_s(hours, now + offset_at(zone, now));
     let change = jiff::Timestamp::from_second(now).ok().and_then(|now| zone.following(now).next());

@@ -5,7 +5,7 @@ use email_address::EmailAddress;
 use std::net::IpAddr;
 
 const MAX_MAILBOXES: usize = 50;
-/// RFC 5321, 4.5.3.1.3.
+/// Maximum length of an address (RFC 5321, section 4.5.3.1.3).
 const MAX_ADDRESS_BYTES: usize = 254;
 
 /// An email address with an optional display name.
@@ -21,7 +21,7 @@ impl Mailbox {
     /// Parses a list separated by commas or semicolons, and removes duplicates.
     ///
     /// # Errors
-    /// An entry is not an email address, or there are too many.
+    /// If an entry is not an email address, or there are too many.
     pub fn parse_list(text: &str) -> Result<Vec<Mailbox>, String> {
         let mut list: Vec<Mailbox> = Vec::new();
         for entry in split_list(text) {
@@ -39,7 +39,7 @@ impl Mailbox {
     /// Parses one address.
     ///
     /// # Errors
-    /// The text is not an email address.
+    /// If the text is not an email address.
     pub fn parse(text: &str) -> Result<Mailbox, String> {
         let invalid = |why: &str| format!("{} is not an email address: {why}", quoted(text));
         if text.contains(char::is_control) {
@@ -67,7 +67,7 @@ impl Mailbox {
         Ok(Mailbox { name: name.trim_matches(['"', '\'']).replace("\\\"", "\""), address })
     }
 
-    /// The part after the `@`.
+    /// Returns the part after the `@`.
     pub fn domain(&self) -> &str {
         self.address.rsplit_once('@').map_or("", |(_, domain)| domain)
     }

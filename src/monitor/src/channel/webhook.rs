@@ -38,7 +38,7 @@ pub const SERVICES: &[&str] = &[
 const MAX_TOPIC_LENGTH: usize = 64;
 
 impl Service {
-    /// Whether the service opens an incident for each problem, and closes it on the resolve.
+    /// Returns whether the service opens an incident for each problem and closes it on the resolve.
     pub fn tracks_incidents(self) -> bool {
         matches!(self, Service::PagerDuty | Service::Opsgenie | Service::Jira)
     }
@@ -107,12 +107,12 @@ impl Webhook {
         Ok(webhook)
     }
 
-    /// The last path segment, which is the topic of an ntfy URL.
+    /// Returns the last path segment, which is the topic of an ntfy URL.
     pub fn topic(&self) -> &str {
         self.url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default()
     }
 
-    /// The channel's key. If it has none, returns the key in the URL for services that accept it there.
+    /// Returns the channel's key or, if it has none, the key in the URL for services that accept it there.
     pub fn key(&self, secret: &str) -> String {
         let query = |name: &str| self.url.query_pairs().find(|(key, _)| key == name).map(|(_, value)| value);
         let from_url = match self.service {
@@ -141,7 +141,8 @@ impl Webhook {
         };
         if self.key(secret).is_empty() {
             return Err(format!(
-                "secret: {required}; set it as the channel's key (`elpis alert way set NAME --secret-file FILE`)"
+                "secret: {required}; set it as the channel's key (`elpis alert channel set NAME \
+                 --secret-file FILE`)"
             ));
         }
         // Only the services' own hosts are checked: a gateway in front of them may use any path.
@@ -161,10 +162,10 @@ impl Webhook {
     }
 }
 
-/// Parses an HTTP or HTTPS URL. Errors do not repeat it, because it may contain a secret.
+/// Parses an HTTP or HTTPS URL. Errors do not include the URL, because it may contain a secret.
 ///
 /// # Errors
-/// The text is not such a URL.
+/// If the text is not such a URL.
 pub fn parse_url(text: &str) -> Result<Url, String> {
     let invalid = |why: &str| format!("the URL is invalid ({why}); write https://HOST/PATH");
     let (scheme, rest) = text.trim().split_once("://").ok_or_else(|| invalid("no scheme"))?;
@@ -187,11 +188,11 @@ pub fn parse_url(text: &str) -> Result<Url, String> {
     }
 }
 
-/// Parses a URL that is being saved. It also rejects forms that are valid but almost certainly mistakes. Stored URLs are
-/// read with [`parse_url`], because earlier releases accepted these forms.
+/// Parses a URL that is being saved, and also rejects forms that are valid but almost certainly mistakes.
+/// Stored URLs are read with [`parse_url`], because earlier releases accepted these forms.
 ///
 /// # Errors
-/// The text is not an HTTP or HTTPS URL, or its port is missing or 0.
+/// If the text is not an HTTP or HTTPS URL, or its port is empty or 0.
 pub fn validate_url(text: &str) -> Result<Url, String> {
     let url = parse_url(text)?;
     let rest = text.split_once("://").map_or("", |(_, rest)| rest);

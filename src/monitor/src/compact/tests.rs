@@ -8,11 +8,11 @@ fn rows(list: &[(i64, f64)]) -> Vec<Stored> {
     list.iter().map(|(at, value)| ((*at, 0), *value)).collect()
 }
 
-/// What stands in the table afterwards.
+/// Returns the table's contents after downsampling.
 fn after(rows: &[Stored], step_s: i64) -> Vec<Stored> {
     let Thinned { gone, new } = thin(rows, step_s);
     let mut left: Vec<Stored> = rows.iter().filter(|row| !gone.contains(&row.0)).copied().collect();
-    assert!(new.iter().all(|new| left.iter().all(|left| left.0 != new.0)), "a key stands twice");
+    assert!(new.iter().all(|new| left.iter().all(|left| left.0 != new.0)), "duplicate key");
     left.extend(new);
     left.sort_by_key(|row| row.0);
     left
@@ -28,7 +28,7 @@ fn graph(rows: &[Stored], (from, to): (i64, i64), parts: u32) -> Graph {
 
 #[test]
 fn a_few_rows_stand_for_an_hour() {
-    // (what, before, after: second, ordinal, value)
+    // (description, rows before, rows after as (second, ordinal, value))
     type Case = (&'static str, Vec<(i64, f64)>, Vec<(i64, u16, f64)>);
     let cases: [Case; 7] = [
         ("nothing", vec![], vec![]),
@@ -38,17 +38,17 @@ fn a_few_rows_stand_for_an_hour() {
             vec![(0, 0, 1.0), (10, 0, 2.0), (20, 0, 3.0), (30, 0, 4.0)],
         ),
         (
-            "a peak and a hole",
+            "a peak and a dip",
             vec![(0, 5.0), (10, 95.0), (20, 5.0), (30, 1.0), (40, 5.0)],
             vec![(0, 0, 95.0), (0, 1, 1.0), (0, 2, 26.5), (40, 0, 5.0)],
         ),
         (
-            "it rises: the last one is the highest",
+            "rising: the last value is the maximum",
             vec![(0, 1.0), (10, 2.0), (20, 3.0), (30, 4.0), (40, 5.0)],
             vec![(0, 0, 1.0), (0, 1, 2.5), (40, 0, 5.0)],
         ),
         (
-            "each of its own hour",
+            "each hour is downsampled separately",
             vec![(0, 1.0), (10, 2.0), (3599, 3.0), (3600, 9.0), (3610, 8.0)],
             vec![(0, 0, 1.0), (10, 0, 2.0), (3599, 0, 3.0), (3600, 0, 9.0), (3610, 0, 8.0)],
         ),
@@ -58,7 +58,7 @@ fn a_few_rows_stand_for_an_hour() {
             vec![(0, 0, 0.0), (0, 1, 100.0), (0, 2, 150.0 / 1004.0), (1004, 0, 7.0)],
         ),
         (
-            "far values",
+            "extreme values",
             vec![(0, f64::MAX), (10, f64::MAX), (20, f64::MAX), (30, f64::MAX), (40, 0.0)],
             vec![(0, 0, f64::MAX), (40, 0, 0.0)],
         ),
@@ -103,7 +103,7 @@ fn what_has_no_mean_stays() {
 }
 
 prop_compose! {
-    /// A module's rows: intervals of a second up to hours, values of any size.
+    /// A module's rows, with varying intervals and values of any magnitude.
     fn course()(steps in proptest::collection::vec((0_i64..900, -1e6_f64..1e6), 0..400), scale in 0_i32..7) -> Vec<Stored> {
         let mut rows: Vec<Stored> = Vec::new();
         let mut at = 1_700_000_000;
@@ -117,7 +117,7 @@ prop_compose! {
 }
 
 proptest! {
-    /// Of each step, a graph shows the same as before, whatever follows.
+    /// A graph shows the same values for each step before and after downsampling.
     #[test]
     fn a_graph_stays_right(rows in course(), hours in 1_i64..=24) {
         let step_s = hours * HOUR;

@@ -1,10 +1,10 @@
-//! How long which values held, in bounded memory. Exact up to [`FULL`] samples.
+//! A time-weighted histogram of values in bounded memory. Exact up to [`MAX_VALUES`] samples.
 
-/// Values that are kept when they become too many, each for about the same share of the time.
+/// Target number of values after shrinking, each representing about the same share of the time.
 const KEPT: i64 = 8192;
 const FULL: usize = 4 * KEPT as usize;
 
-/// Values with the seconds that they held.
+/// Values, each with its duration in seconds.
 #[derive(Debug, Default)]
 pub(super) struct Spread {
     values: Vec<(f64, i64)>,
@@ -27,7 +27,7 @@ impl Spread {
         self.values.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     }
 
-    /// Neighbours that together held for less than their share become the higher one.
+    /// Merges neighbouring values whose combined duration is within one share into the higher value.
     fn shrink(&mut self) {
         self.sort();
         let share = self.seconds / KEPT;
@@ -40,7 +40,7 @@ impl Spread {
         });
     }
 
-    /// The lowest value that was not exceeded for this share of the time.
+    /// Returns the lowest value that was not exceeded for this share of the time.
     pub(super) fn percentile(mut self, share: f64) -> Option<f64> {
         self.sort();
         let enough = self.seconds as f64 * share;
@@ -75,7 +75,7 @@ mod tests {
         let mut spread = Spread::default();
         let count = 1_000_003i64;
         for n in 0..count {
-            // Each number once, in a mixed order.
+            // Each number occurs once, in shuffled order.
             spread.add(((n * 7_919) % count) as f64, 300);
             assert!(spread.values.len() < FULL);
         }

@@ -10,7 +10,7 @@ fn graph(window: Window, before: Option<(i64, f64)>, rows: &[(i64, f64)]) -> Gra
     fold.end(None)
 }
 
-/// Second by second.
+/// Reference implementation: computes the minimum, average and maximum second by second.
 fn by_hand(span: (i64, i64), rows: &[(i64, f64)]) -> Option<[f64; 3]> {
     let held = |at: i64| rows.iter().rfind(|(time, _)| *time <= at).map(|(_, value)| *value);
     let values: Vec<f64> = (span.0..span.1).filter_map(held).collect();
@@ -23,7 +23,7 @@ fn by_hand(span: (i64, i64), rows: &[(i64, f64)]) -> Option<[f64; 3]> {
 
 #[test]
 fn the_mean_is_weighted_by_time() {
-    // Numbers that look mixed, and are the same each time.
+    // Deterministic pseudo-random numbers.
     let mut seed = 7u64;
     let mut next = |most: u64| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -68,10 +68,10 @@ fn a_few_samples_are_shown_as_they_are() {
         flat(1040, 1600, 2.0),
     ];
     assert_eq!(found.points(), all);
-    // What was replaced within its second counts as lowest or highest, too.
+    // A value that was replaced within the same second still counts for the minimum and maximum.
     assert_eq!((found.parts[0].min, found.parts[0].max), (0.0, 5.0));
     assert_eq!(graph(window((1000, 1600), 3), None, &rows).samples, None);
-    // One at the very start leaves no room for the value before.
+    // A sample at the very start replaces the carried-over value.
     let at_start = graph(window((1000, 1600), 4), Some((900, 3.0)), &[(1000, 4.0)]);
     assert_eq!(at_start.points(), [flat(1000, 1600, 4.0)]);
     assert_eq!(at_start.parts[0].min, 4.0);
@@ -81,12 +81,12 @@ fn a_few_samples_are_shown_as_they_are() {
 fn the_ends_follow_the_rules() {
     let window = Window::new((1_000_000, 1_003_600), 1_001_800, 2).unwrap();
     let fold = |age: i64, interval: Option<i64>| Fold::new(window, Some((1_000_000 - age, 4.0)), interval);
-    // A value from more than 48 hours before is not carried in, and nothing is shown after now.
+    // A value more than 48 hours old is not carried over, and nothing is shown after `now`.
     assert_eq!(fold(172_801, None).end(None), Graph { samples: Some(Vec::new()), ..Graph::default() });
     let found = fold(172_800, None).end(None);
     assert_eq!(found.parts, [Point::flat((1_000_000, 1_001_800), 4.0)]);
     assert_eq!(found.last, None);
-    // After a day and two intervals a compressed module has been silent.
+    // No sample for a day plus two intervals is a gap, even with compression.
     let found = fold(86_400, Some(300)).end(None);
     assert_eq!(found.silent, [(1_000_600, 1_001_800)]);
 
@@ -123,8 +123,8 @@ fn unknown_time_is_joined_and_cut_to_the_window() {
 #[test]
 fn what_cannot_be_drawn_is_refused_with_a_reason() {
     for (span, points, says) in [
-        ((10, 10), 5, "has to be before"),
-        ((-1, 10), 5, "has to be before"),
+        ((10, 10), 5, "must be before"),
+        ((-1, 10), 5, "must be before"),
         ((0, i64::MAX), 5, "five years"),
         ((0, 10), 0, "1 to 5000"),
         ((0, 10), 5001, "1 to 5000"),
@@ -132,7 +132,7 @@ fn what_cannot_be_drawn_is_refused_with_a_reason() {
         let text = Window::new(span, 0, points).unwrap_err();
         assert!(text.contains(says), "{text}");
     }
-    // Any values give numbers.
+    // Extreme values still give finite results.
     for value in [0.0, 1e-300, -5.0, f64::MAX] {
         let found = graph(window((0, 3600), 1), None, &[(10, value), (20, -value), (30, value)]);
         let Point { min, mean, max, .. } = found.parts[0];

@@ -1,39 +1,40 @@
-//! Settings of agents.
+//! Agent settings.
 
 use super::{Setting, Typed, flag, line, long, yes_no};
 use crate::time::{Unit, parse_duration_in};
 use crate::{Agent, AgentMode, ModuleId};
 use serde::{Deserialize, Serialize};
 
-/// Further addresses and custom fields that one agent may have.
+/// Maximum number of additional addresses, and of custom fields, per agent.
 const MOST: usize = 100;
-/// The longest interval: a month.
+/// Maximum interval in seconds: one month.
 const LONGEST_S: u32 = 31 * 86_400;
 
-/// What operators say of an agent beyond the columns of its row. Stored as JSON (`tagent_own.own`): fields are added, never
-/// changed.
+/// Operator settings of an agent that have no column in its row. Stored as JSON (`tagent_own.own`): fields
+/// may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AgentOwn {
-    /// Custom fields: name, value. They win over those of its files.
+    /// Custom fields, as (name, value). They override those from reports.
     pub fields: Vec<(String, String)>,
-    /// Addresses besides the main one and those of its files.
+    /// Addresses in addition to the main one and those from reports.
     pub addresses: Vec<String>,
-    /// Settings that its files would change, and that stay as somebody set them here: module (0 = the agent), setting.
+    /// Settings that an operator has set and that reports must not overwrite, as (module, setting); module
+    /// 0 = the agent.
     pub kept: Vec<(ModuleId, String)>,
-    /// Name of the module that has to be well for the others to be judged; empty = none.
+    /// Name of the safe mode module: while it is critical, the other modules are not evaluated; empty = none.
     pub safe_mode: String,
-    /// Name of the parent's module whose alerts alone hold this agent's back; empty = any.
+    /// Name of the only parent module whose alerts suppress this agent's alerts; empty = any module.
     pub cascade_module: String,
 }
 
 impl AgentOwn {
-    /// Whether its files may not change this setting.
+    /// Returns whether this setting is protected from changes by reports.
     pub fn keeps(&self, module: ModuleId, setting: &str) -> bool {
         self.kept.iter().any(|(of, name)| *of == module && name == setting)
     }
 
-    /// From now on its files do not change this setting.
+    /// Protects this setting from changes by reports.
     pub fn keep(&mut self, module: ModuleId, setting: &str) {
         if !self.keeps(module, setting) {
             self.kept.push((module, setting.to_owned()));
@@ -41,19 +42,19 @@ impl AgentOwn {
     }
 }
 
-/// Settings that an agent's files would change: of the agent, and of its modules.
+/// The agent and module settings that reports can overwrite.
 pub const IN_FILES: [&str; 3] = ["interval", "parent", "description"];
 
-/// An agent as a person sets it up: groups and parents by name.
+/// An agent's settings as users edit them, with the group and the parent given by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AgentSettings {
-    /// Its row.
+    /// The agent's row.
     pub agent: Agent,
-    /// Name of its group.
+    /// The group's name.
     pub group: String,
-    /// Name of its parent; empty = none.
+    /// The parent's name; empty = none.
     pub parent: String,
-    /// The rest.
+    /// The settings that have no column in the agent's row.
     pub own: AgentOwn,
 }
 
@@ -67,12 +68,12 @@ fn always(_: &AgentSettings) -> bool {
     true
 }
 
-/// In the order in which they are read and shown.
+/// The agent settings, in the order in which they are applied and displayed.
 pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "alias",
-        label: "Displayed name",
-        help: "Name that is shown; the name in its files stays",
+        label: "Display name",
+        help: "Name to display for the agent. The name in its reports is not affected",
         typed: Typed::Text,
         has: always,
         get: |a| a.agent.alias.clone(),
@@ -85,7 +86,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "group",
         label: "Group",
-        help: "Name of its group",
+        help: "Name of the agent's group",
         typed: Typed::Text,
         has: always,
         get: |a| a.group.clone(),
@@ -97,7 +98,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "parent",
         label: "Parent",
-        help: "Agent that it depends on, such as its switch; empty = none",
+        help: "The agent that this agent depends on, such as its switch; empty = none",
         typed: Typed::Text,
         has: always,
         get: |a| a.parent.clone(),
@@ -109,7 +110,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "description",
         label: "Description",
-        help: "Free text",
+        help: "Free-text description",
         typed: Typed::Lines,
         has: always,
         get: |a| a.agent.comments.clone(),
@@ -121,7 +122,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "address",
         label: "Address",
-        help: "Main address; its files do not change it any more. Empty = as its files say",
+        help: "Main IP address or host name. Once set, reports no longer change it; empty = use the reported \
+         address",
         typed: Typed::Text,
         has: always,
         get: |a| a.agent.address.clone(),
@@ -137,7 +139,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "other_addresses",
         label: "Other addresses",
-        help: "Further addresses, separated by commas",
+        help: "Additional addresses, separated by commas",
         typed: Typed::Text,
         has: always,
         get: |a| a.own.addresses.join(", "),
@@ -149,7 +151,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
                 .map(str::to_owned)
                 .collect();
             if list.len() > MOST {
-                return Err(format!("{} addresses are more than {MOST}", list.len()));
+                return Err(format!("too many addresses ({}); the maximum is {MOST}", list.len()));
             }
             for one in &list {
                 line(one, 255)?;
@@ -161,12 +163,13 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "interval",
         label: "Interval",
-        help: "Time between two reports and between two runs of its checks, in seconds or as 5m; no data for twice as long = unknown",
+        help: "Time between reports and between check runs, in seconds or as a duration such as 5m. Modules \
+         become unknown after two intervals without data",
         typed: Typed::Duration,
         has: always,
         get: |a| a.agent.interval_s.to_string(),
         set: |a, typed| {
-            // As it was: none at all means the usual one.
+            // Accept the current value unchanged: it may be 0, which means the default interval.
             if typed.trim() != a.agent.interval_s.to_string() {
                 a.agent.interval_s = parse_duration_in(typed, Unit::Seconds, 1..=LONGEST_S)?;
             }
@@ -176,7 +179,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "mode",
         label: "Mode",
-        help: "learning = its files may add modules and change it; fixed = they bring values alone; auto-disable = learning, and disabled when it is silent",
+        help: "learning = reports can add modules and update the agent; fixed = reports only deliver values; \
+         auto-disable = like learning, but the agent is disabled when it stops reporting",
         typed: Typed::Choice(&["learning", "fixed", "auto-disable"]),
         has: always,
         get: |a| {
@@ -189,7 +193,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         set: |a, typed| {
             let found = MODES.iter().find(|(word, _)| *word == typed.trim());
             let (_, mode) =
-                found.ok_or_else(|| format!("{typed:?} is not learning, fixed or auto-disable"))?;
+                found.ok_or_else(|| format!("{typed:?} is not a valid mode; use learning, fixed or auto-disable"))?;
             a.agent.mode = *mode;
             Ok(())
         },
@@ -197,7 +201,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "disabled",
         label: "Disabled",
-        help: "Takes no data and runs no checks",
+        help: "A disabled agent accepts no data and runs no checks",
         typed: Typed::Flag,
         has: always,
         get: |a| yes_no(a.agent.disabled),
@@ -209,7 +213,7 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "quiet",
         label: "Quiet",
-        help: "Its states are shown, without events",
+        help: "Mute the agent's events and alerts. Its status is still shown",
         typed: Typed::Flag,
         has: always,
         get: |a| yes_no(a.agent.quiet),
@@ -220,8 +224,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     },
     Setting {
         name: "ignore_unknown",
-        label: "Never unknown",
-        help: "Its modules keep their last status when no data arrives, instead of becoming unknown",
+        label: "Ignore missing data",
+        help: "Modules keep their last status when no data arrives, instead of becoming unknown",
         typed: Typed::Flag,
         has: always,
         get: |a| yes_no(a.agent.ignore_unknown),
@@ -232,8 +236,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     },
     Setting {
         name: "cascade_protection",
-        label: "Silent with its parent",
-        help: "Its alerts are held back while a critical one of its parent has fired",
+        label: "Suppress when parent is down",
+        help: "Suppress this agent's alerts while its parent has a fired critical alert (cascade protection)",
         typed: Typed::Flag,
         has: always,
         get: |a| yes_no(a.agent.cascade_protection),
@@ -244,17 +248,19 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     },
     Setting {
         name: "cascade_module",
-        label: "Silent with this module only",
-        help: "Name of a module of its parent: of the parent's alerts, only those of this one hold its own back; empty = any",
+        label: "Dependency module",
+        help: "Name of a module of the parent agent. Only alerts of that module suppress this agent's \
+         alerts; empty = any module",
         typed: Typed::Text,
         has: always,
         get: |a| if a.parent.is_empty() { String::new() } else { a.own.cascade_module.clone() },
         set: |a, typed| {
             let module = line(typed, 600)?;
             match (a.parent.is_empty(), module.is_empty()) {
-                // It counts again with the next parent, or when somebody takes the change back.
+                // Keep the stored name, so that it applies again when a parent is set or the change is
+                // undone.
                 (true, true) => {}
-                (true, false) => return Err("the agent has no parent; set that, too".to_owned()),
+                (true, false) => return Err("the agent has no parent; set a parent too".to_owned()),
                 (false, _) => a.own.cascade_module = module,
             }
             Ok(())
@@ -263,7 +269,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "safe_mode",
         label: "Safe mode",
-        help: "Name of one of its modules: while that is critical, the others are not judged; empty = none",
+        help: "Name of one of the agent's modules. While that module is critical, the other modules are not \
+         evaluated; empty = off",
         typed: Typed::Text,
         has: always,
         get: |a| a.own.safe_mode.clone(),
@@ -274,8 +281,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     },
     Setting {
         name: "custom_id",
-        label: "Own id",
-        help: "An id of your own, for other programs",
+        label: "Custom ID",
+        help: "An identifier for use by external systems",
         typed: Typed::Text,
         has: always,
         get: |a| a.agent.custom_id.clone(),
@@ -287,7 +294,8 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
     Setting {
         name: "fields",
         label: "Custom fields",
-        help: "Fields of your own, one on each line or separated by semicolons: \"Rack: 12; Contact: https://wiki/web\". The list replaces the old one",
+        help: "One field per line, or separated by semicolons: \"Rack: 12; Contact: https://wiki/web\". \
+         Replaces the existing list",
         typed: Typed::Lines,
         has: always,
         get: |a| {
@@ -303,11 +311,11 @@ fn set_fields(agent: &mut AgentSettings, typed: &str) -> Result<(), String> {
     let mut fields = Vec::new();
     for text in typed.split(['\n', ';']).map(str::trim).filter(|text| !text.is_empty()) {
         let (name, value) =
-            text.split_once(':').ok_or_else(|| format!("{text:?} has no colon; write \"Rack: 12\""))?;
+            text.split_once(':').ok_or_else(|| format!("{text:?} has no colon; use the format \"Rack: 12\""))?;
         fields.push((line(name, 100)?, line(value, 1000)?));
     }
     if fields.len() > MOST {
-        return Err(format!("{} fields are more than {MOST}", fields.len()));
+        return Err(format!("too many fields ({}); the maximum is {MOST}", fields.len()));
     }
     agent.own.fields = fields;
     Ok(())

@@ -1,12 +1,12 @@
-//! Settings of modules and checks.
+//! Module and check settings.
 
 use super::{Setting, Typed, flag, line, long, whole, yes_no};
 use crate::time::{Unit, parse_duration_in};
 use crate::{Check, FlipFlop, Module, Threshold};
 
-/// The longest interval: a month.
+/// Maximum interval in seconds: one month.
 const LONGEST_S: u32 = 31 * 86_400;
-/// Values in a row that a change may need.
+/// Maximum number of consecutive samples that a status change can require.
 const MOST_IN_A_ROW: u32 = 1000;
 
 fn always(_: &Module) -> bool {
@@ -29,7 +29,7 @@ fn is_number(module: &Module) -> bool {
     !module.is_text()
 }
 
-/// TCP and UDP.
+/// Returns whether the module is a TCP or UDP check.
 fn talks(module: &Module) -> bool {
     module.is_check() && !is_ping(module) && !is_snmp(module)
 }
@@ -44,17 +44,18 @@ fn set_check(module: &mut Module, set: impl FnOnce(&mut Check)) {
     }
 }
 
-/// In the order in which they are read and shown.
+/// The module settings, in the order in which they are applied and displayed.
 pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "name",
         label: "Name",
-        help: "Name, unique within its agent. Only checks are renamed here: other modules have their names from the agent's files",
+        help: "Unique within the agent. Only checks can be renamed; other modules get their names from the \
+         agent's reports",
         typed: Typed::Text,
         has: is_check,
         get: |m| m.name.clone(),
         set: |m, typed| match line(typed, 600)? {
-            name if name.is_empty() => Err("a module needs a name".to_owned()),
+            name if name.is_empty() => Err("the name must not be empty".to_owned()),
             name => {
                 m.name = name;
                 Ok(())
@@ -64,7 +65,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "description",
         label: "Description",
-        help: "Free text",
+        help: "Free-text description",
         typed: Typed::Lines,
         has: always,
         get: |m| m.description.clone(),
@@ -76,7 +77,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "unit",
         label: "Unit",
-        help: "Shown behind each value, such as % or ms",
+        help: "Unit displayed after each value, such as % or ms",
         typed: Typed::Text,
         has: is_number,
         get: |m| m.unit.clone(),
@@ -88,7 +89,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "interval",
         label: "Interval",
-        help: "Time between two values, in seconds or as 5m or 1h; 0 = the agent's interval",
+        help: "Time between samples, in seconds or as a duration such as 5m or 1h; 0 = the agent's interval",
         typed: Typed::Duration,
         has: always,
         get: |m| m.interval_s.to_string(),
@@ -99,8 +100,9 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "warning",
-        label: "Warning",
-        help: "When it is in warning: 80.. (80 and more), ..10 (below 10), 10..20 (from 10 to below 20), !10..20 (outside), none; for texts a pattern",
+        label: "Warning threshold",
+        help: "Values that cause a warning: 80.. (80 or more), ..10 (below 10), 10..20 (at least 10 and \
+         below 20), !10..20 (outside that range) or none. For text modules, a regular expression",
         typed: Typed::Range,
         has: always,
         get: |m| m.warning.shown(),
@@ -111,8 +113,8 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "critical",
-        label: "Critical",
-        help: "When it is critical, written as for warning; looked at first",
+        label: "Critical threshold",
+        help: "Values that are critical, in the same format as the warning threshold. Evaluated first",
         typed: Typed::Range,
         has: always,
         get: |m| m.critical.shown(),
@@ -123,8 +125,9 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "values_in_a_row",
-        label: "Values in a row",
-        help: "How many values in a row have to agree before the state changes (flip-flop); three numbers are for normal, warning and critical: 1,2,3",
+        label: "Consecutive samples",
+        help: "Number of consecutive samples required for a status change (flip-flop). Use three numbers to \
+         set normal, warning and critical separately: 1,2,3",
         typed: Typed::Text,
         has: always,
         get: |m| in_a_row(&m.flip_flop),
@@ -132,8 +135,8 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "accept",
-        label: "Accepted values",
-        help: "Values outside are refused, for example 0..100; none = all are taken",
+        label: "Valid range",
+        help: "Values outside this range, such as 0..100, are rejected; none = accept all values",
         typed: Typed::Range,
         has: is_number,
         get: |m| match (m.min, m.max) {
@@ -146,15 +149,15 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "multiply_by",
-        label: "Multiply by",
-        help: "Each value is multiplied by this number first (post-process)",
+        label: "Multiplier",
+        help: "Multiply each value by this number before it is evaluated and stored (post-process)",
         typed: Typed::Text,
         has: is_number,
         get: |m| if m.post_process == 0.0 { "1".to_owned() } else { m.post_process.to_string() },
         set: |m, typed| {
             let number = crate::parse_number(typed).filter(|n| *n != 0.0);
-            let number = number.ok_or_else(|| format!("{typed:?} is no number other than 0"))?;
-            // As it was: both mean the same.
+            let number = number.ok_or_else(|| format!("{typed:?} is not a non-zero number"))?;
+            // 0 and 1 are equivalent, so leave a stored 0 unchanged.
             if !(number == 1.0 && m.post_process == 0.0) {
                 m.post_process = number;
             }
@@ -164,7 +167,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "disabled",
         label: "Disabled",
-        help: "Takes no values, and does not count",
+        help: "A disabled module accepts no samples and does not affect the agent's status",
         typed: Typed::Flag,
         has: always,
         get: |m| yes_no(m.disabled),
@@ -176,7 +179,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "quiet",
         label: "Quiet",
-        help: "Its state is shown, without events",
+        help: "Mute the module's events and alerts. Its status is still shown",
         typed: Typed::Flag,
         has: always,
         get: |m| yes_no(m.quiet),
@@ -187,8 +190,8 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "ignore_unknown",
-        label: "Never unknown",
-        help: "It keeps its last status when no data arrives, instead of becoming unknown",
+        label: "Ignore missing data",
+        help: "The module keeps its last status when no data arrives, instead of becoming unknown",
         typed: Typed::Flag,
         has: always,
         get: |m| yes_no(m.ignore_unknown),
@@ -199,8 +202,8 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "history",
-        label: "Keep its values",
-        help: "Stores its values for graphs; no = only its state",
+        label: "Store history",
+        help: "Store samples for graphs; no = store only the current state",
         typed: Typed::Flag,
         has: always,
         get: |m| yes_no(m.history_data),
@@ -211,8 +214,8 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "custom_id",
-        label: "Own id",
-        help: "An id of your own, for other programs",
+        label: "Custom ID",
+        help: "An identifier for use by external systems",
         typed: Typed::Text,
         has: always,
         get: |m| m.custom_id.clone(),
@@ -224,7 +227,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "target",
         label: "Target",
-        help: "Host name or address that is checked; auto = the agent's address",
+        help: "Host name or IP address to check; auto = the agent's address",
         typed: Typed::Text,
         has: is_check,
         get: |m| of(m).target,
@@ -232,7 +235,7 @@ pub static MODULE: &[Setting<Module>] = &[
             let target = line(typed, 255)?;
             let odd = |c: char| !(c.is_alphanumeric() || ".-_:%".contains(c));
             if let Some(odd) = target.chars().find(|c| odd(*c)) {
-                return Err(format!("{typed:?} is no host name or address: it has {odd:?}"));
+                return Err(format!("{typed:?} is not a host name or IP address: it contains {odd:?}"));
             }
             set_check(m, |check| check.target = target);
             Ok(())
@@ -241,7 +244,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "port",
         label: "Port",
-        help: "Port of the target; 0 = the usual one of SNMP",
+        help: "Port on the target; for SNMP, 0 = the default port",
         typed: Typed::Number,
         has: |m| talks(m) || is_snmp(m),
         get: |m| of(m).port.to_string(),
@@ -254,7 +257,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "send",
         label: "Send",
-        help: "What is sent; ^M ends a line, | separates exchanges",
+        help: "Text to send; ^M is a line break, and | separates exchanges",
         typed: Typed::Text,
         has: talks,
         get: |m| of(m).send,
@@ -267,7 +270,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "expect",
         label: "Expect",
-        help: "Pattern that the answer has to contain; empty = any",
+        help: "Regular expression that the response must contain; empty = any response",
         typed: Typed::Text,
         has: talks,
         get: |m| of(m).expect,
@@ -283,7 +286,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "snmp_version",
         label: "SNMP version",
-        help: "Version of the protocol that the device speaks",
+        help: "SNMP version that the device supports",
         typed: Typed::Choice(&["1", "2c"]),
         has: is_snmp,
         get: |m| if of(m).send.trim().starts_with('2') { "2c" } else { "1" }.to_owned(),
@@ -291,7 +294,7 @@ pub static MODULE: &[Setting<Module>] = &[
             let version = match typed.trim() {
                 "1" => "1",
                 "2" | "2c" => "2c",
-                _ => return Err(format!("{typed:?} is no version that is supported: 1 or 2c")),
+                _ => return Err(format!("{typed:?} is not a supported SNMP version; use 1 or 2c")),
             };
             set_check(m, |check| check.send = version.to_owned());
             Ok(())
@@ -299,7 +302,7 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "oid",
-        label: "Object (OID)",
+        label: "OID",
         help: "Numeric OID, such as 1.3.6.1.2.1.1.3.0",
         typed: Typed::Text,
         has: is_snmp,
@@ -308,7 +311,7 @@ pub static MODULE: &[Setting<Module>] = &[
             let oid = typed.trim().trim_start_matches('.');
             let number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
             if !oid.contains('.') || !oid.split('.').all(number) || oid.len() > 255 {
-                return Err(format!("{typed:?} is no numeric OID such as 1.3.6.1.2.1.1.3.0"));
+                return Err(format!("{typed:?} is not a numeric OID such as 1.3.6.1.2.1.1.3.0"));
             }
             let oid = oid.to_owned();
             set_check(m, |check| check.oid = oid);
@@ -330,8 +333,8 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "timeout",
-        label: "Time-out",
-        help: "Time that one attempt may take, in seconds or as 2m; 0 = the default",
+        label: "Timeout",
+        help: "Timeout for each attempt, in seconds or as a duration such as 2m; 0 = the default",
         typed: Typed::Duration,
         has: is_check,
         get: |m| of(m).timeout_s.to_string(),
@@ -344,7 +347,7 @@ pub static MODULE: &[Setting<Module>] = &[
     Setting {
         name: "packets",
         label: "Packets",
-        help: "Requests of one ping; it is down when all are lost; 0 = the usual number",
+        help: "Echo requests per ping. The target is down if all are lost; 0 = the default",
         typed: Typed::Number,
         has: is_ping,
         get: |m| of(m).retries.to_string(),
@@ -356,8 +359,8 @@ pub static MODULE: &[Setting<Module>] = &[
     },
     Setting {
         name: "tries",
-        label: "Tries",
-        help: "How often it tries in all before it counts as failed; 0 = the usual number",
+        label: "Attempts",
+        help: "Total number of attempts, including retries, before the check fails; 0 = the default",
         typed: Typed::Number,
         has: |m| is_check(m) && !is_ping(m),
         get: |m| of(m).retries.to_string(),
@@ -369,7 +372,7 @@ pub static MODULE: &[Setting<Module>] = &[
     },
 ];
 
-/// One more than the counters say: they count repetitions.
+/// Formats the required consecutive samples. The stored limits count repetitions, so each is one less.
 fn in_a_row(ff: &FlipFlop) -> String {
     if ff.each {
         return format!("{},{},{}", ff.normal + 1, ff.warning + 1, ff.critical + 1);
@@ -385,7 +388,7 @@ fn set_in_a_row(ff: &mut FlipFlop, typed: &str) -> Result<(), String> {
         [normal, warning, critical] => {
             (ff.each, ff.normal, ff.warning, ff.critical) = (true, normal, warning, critical);
         }
-        _ => return Err(format!("{typed:?} has to be one number, or three: normal,warning,critical")),
+        _ => return Err(format!("{typed:?} must be one number, or three numbers: normal,warning,critical")),
     }
     Ok(())
 }
@@ -394,16 +397,17 @@ fn set_accept(module: &mut Module, typed: &str) -> Result<(), String> {
     let range = Threshold::typed(typed, &module.unit, false)?;
     let whole = |n: f64| n.fract() == 0.0 && n.abs() < 9e15;
     if range.percentage || !(whole(range.min) && whole(range.max)) {
-        return Err(format!("{typed:?}: write whole numbers, such as 0..100"));
+        return Err(format!("{typed:?} is not a range of whole numbers, such as 0..100"));
     }
     let (min, max) = (range.min as i64, range.max as i64);
     let is_open = max < min;
     (module.min, module.max) = match (is_open, range.inverse) {
         (false, false) => (min, max),
-        // The columns know an open end only on the other side of 0.
+        // The columns store an open end as 0, so the other bound must be a positive minimum or a negative
+        // maximum.
         (true, false) if min > 0 => (min, 0),
         (true, true) if min < 0 => (0, min),
-        _ => return Err(format!("{typed:?}: write both ends, such as 0..100")),
+        _ => return Err(format!("{typed:?} is not supported; specify both bounds, such as 0..100")),
     };
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 const DAY_S: i64 = 86_400;
 /// The longest gap between two matching days: 29 February on a given weekday.
 const MAX_GAP_S: i64 = 41 * 366 * DAY_S;
-/// The bit of the day-of-month field that stands for `L`, the last day of each month.
+/// The bit of the day-of-month field that represents `L`, the last day of each month.
 pub(super) const LAST_DAY: u64 = 1;
 
 pub(super) const MONTHS: [&str; 12] = [
@@ -25,7 +25,7 @@ pub(super) const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
-/// In cron's order.
+/// Weekday names in cron order, starting with Sunday.
 pub(super) const WEEKDAYS: [&str; 7] =
     ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
 
@@ -34,7 +34,7 @@ struct Field {
     label: &'static str,
     min: u32,
     max: u32,
-    /// Names of the values from `min` on.
+    /// Names of the values, starting at `min`.
     names: &'static [&'static str],
 }
 
@@ -57,7 +57,7 @@ impl Field {
         })
     }
 
-    /// Bit n of the result is set if the field matches the value n.
+    /// Parses a field into a bit mask in which bit n is set if the field matches the value n.
     fn parse(&self, text: &str) -> Result<u64, String> {
         let mut bits = 0;
         for item in text.split(',') {
@@ -97,7 +97,7 @@ pub struct Crontab {
     pub(super) months: u64,
     /// Sunday is 0.
     pub(super) weekdays: u64,
-    /// A day matches if its date or its weekday does, rather than both.
+    /// Whether a day matches if either its date or its weekday does, rather than both.
     pub(super) either_day: bool,
 }
 
@@ -105,7 +105,7 @@ impl Crontab {
     /// Parses five fields with lists, ranges, steps and names.
     ///
     /// # Errors
-    /// Names the field that is invalid.
+    /// If the pattern is invalid. The message names the invalid field.
     pub fn parse(text: &str) -> Result<Crontab, String> {
         let mut fields = text.split_whitespace();
         let [Some(minute), Some(hour), Some(day), Some(month), Some(weekday), None] =
@@ -125,8 +125,9 @@ impl Crontab {
         })
     }
 
-    /// Reads the pattern of a stored downtime. Earlier releases stored patterns in the modules' dialect, where the date and
-    /// the weekday must both match. Those keep their meaning, except that weekday 7 is Sunday rather than every day.
+    /// Parses the pattern of a stored downtime. Earlier releases stored patterns in the modules' dialect,
+    /// where the date and the weekday must both match. Those keep their meaning, except that weekday 7 is
+    /// Sunday rather than every day.
     pub fn from_stored(text: &str) -> Option<Crontab> {
         let Some([minutes, hours, days, months, weekdays]) = crate::cron::matching_values(text) else {
             return Crontab::parse(text).ok();
@@ -164,7 +165,7 @@ impl Crontab {
         self.months >> date.month() & 1 == 1 && if self.either_day { day || weekday } else { day && weekday }
     }
 
-    /// The matches within a range of wall-clock seconds, in order.
+    /// Returns the matches within a range of wall-clock seconds, in order.
     fn local_matches(&self, range: RangeInclusive<i64>) -> impl DoubleEndedIterator<Item = i64> {
         let set = |bits: u64, count: i64| (0..count).filter(move |value| bits >> value & 1 == 1);
         let is_matching = |day: &i64| {
@@ -178,10 +179,11 @@ impl Crontab {
             .filter(move |time| range.contains(time))
     }
 
-    /// The starts from `first` to `last`, between which the zone's offset does not change; all Unix seconds.
+    /// Returns the start times from `first` to `last`, all in Unix seconds. The zone's offset must not change
+    /// in that range.
     ///
-    /// As in cron, a time that a clock change skips starts right after the change, and a time that it repeats starts once,
-    /// unless the schedule runs every hour.
+    /// As in cron, a time that a clock change skips starts right after the change, and a time that it repeats
+    /// starts once, unless the schedule runs every hour.
     fn starts(&self, first: i64, last: i64, zone: &TimeZone) -> impl DoubleEndedIterator<Item = i64> {
         let offset = offset_at(zone, first);
         let change = previous_change(zone, first).filter(|_| self.hours.count_ones() < 24);
@@ -193,7 +195,7 @@ impl Crontab {
         is_skipped.then_some(first).into_iter().chain(regular)
     }
 
-    /// The latest start within a range of Unix seconds.
+    /// Returns the latest start within a range of Unix seconds.
     pub fn last_start(&self, range: RangeInclusive<i64>, zone: &TimeZone) -> Option<i64> {
         let (earliest, mut last) = range.into_inner();
         while last >= earliest {
@@ -206,7 +208,7 @@ impl Crontab {
         None
     }
 
-    /// The first start at or after a Unix time; `None` = the schedule never matches.
+    /// Returns the first start at or after a Unix time, or `None` if the schedule never matches.
     pub fn next_start(&self, from: i64, zone: &TimeZone) -> Option<i64> {
         let (mut first, end) = (from, from.checked_add(MAX_GAP_S)?);
         while first <= end {
@@ -221,12 +223,12 @@ impl Crontab {
     }
 }
 
-/// Seconds by which the zone is ahead of UTC at a Unix time.
+/// Returns the seconds by which the zone is ahead of UTC at a Unix time.
 pub fn offset_at(zone: &TimeZone, at: i64) -> i64 {
     zone.to_offset(Timestamp::from_second(at).unwrap_or_default()).seconds().into()
 }
 
-/// The zone's latest clock change at or before a Unix time.
+/// Returns the zone's latest clock change at or before a Unix time.
 fn previous_change(zone: &TimeZone, at: i64) -> Option<i64> {
     let change = zone.preceding(Timestamp::from_second(at.checked_add(1)?).ok()?).next()?;
     Some(change.timestamp().as_second())
@@ -240,7 +242,8 @@ mod tests {
         time.parse::<Timestamp>().unwrap().as_second()
     }
 
-    /// The next starts from a time on, as `MM-DD HH:MM` in UTC. Also checks that searching backwards finds the same ones.
+    /// Returns the next starts after `from`, as `MM-DD HH:MM` in UTC. Also checks that searching backwards
+    /// finds the same ones.
     fn starts(crontab: Crontab, from: &str, zone: &TimeZone, count: usize) -> String {
         let mut from = at(from);
         let next = |_| {

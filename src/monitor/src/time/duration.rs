@@ -1,4 +1,4 @@
-//! Durations: `90`, `15 min`, `1h30m`, `1.5 hours`, `01:30:00`, `PT90M`.
+//! Parses and formats durations: `90`, `15 min`, `1h30m`, `1.5 hours`, `01:30:00`, `PT90M`.
 
 use super::{DAY_S, is_digits, normalize};
 use std::ops::RangeInclusive;
@@ -19,7 +19,7 @@ const UNITS: [(&[&str], u128); 7] = [
     (&["y", "yr", "yrs", "year", "years"], 365 * 86_400_000),
 ];
 
-/// The unit in which a setting is stored. A number without a unit is in this one.
+/// The unit in which a setting is stored. It also applies to a number without a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Seconds.
@@ -82,7 +82,7 @@ pub fn parse_duration_in(text: &str, unit: Unit, range: RangeInclusive<u32>) -> 
     }
 }
 
-/// Formats seconds in the largest unit that divides them; [`parse_duration`] reads it back.
+/// Formats seconds in the largest unit that divides them, in the syntax that [`parse_duration`] accepts.
 pub fn format_duration(seconds: u32) -> String {
     let units = [(DAY_S, "d"), (3_600, "h"), (60, "min")];
     match units.into_iter().find(|(unit, _)| seconds > 0 && seconds.is_multiple_of(*unit)) {
@@ -95,7 +95,8 @@ fn malformed() -> String {
     format!("is not a duration; {EXAMPLES}")
 }
 
-/// The length of lower-case input. An error is the rest of a sentence that starts with the input.
+/// Parses lower-case input into picoseconds. An error message continues a sentence that starts with the
+/// input.
 fn picoseconds(input: &str, default: Unit) -> Result<u128, String> {
     if input.starts_with('-') {
         return Err(format!("is negative; {EXAMPLES}"));
@@ -146,7 +147,7 @@ fn picoseconds(input: &str, default: Unit) -> Result<u128, String> {
     }
 }
 
-/// A decimal number times 10^9. One that overflows becomes a value that every range refuses.
+/// Parses a decimal number and multiplies it by 10^9. On overflow, returns a value that every range rejects.
 fn billionths(number: &str) -> Result<u128, String> {
     let (whole, decimals) = number.split_once(['.', ',']).unwrap_or((number, "0"));
     if !(is_digits(whole) || whole.is_empty() && !number.is_empty())

@@ -1,4 +1,4 @@
-//! Times and weekdays as responses state them.
+//! Formats times and weekdays for responses.
 
 use super::offset_at;
 use jiff::tz::TimeZone;
@@ -22,7 +22,7 @@ fn format_clock(time: &Zoned) -> String {
     time.strftime(if time.second() == 0 { "%H:%M" } else { "%H:%M:%S" }).to_string()
 }
 
-/// Formats a Unix time as `Sat 26 Dec 22:00`, with the year unless it is that of `now`.
+/// Formats a Unix time as `Sat 26 Dec 22:00`, adding the year if it differs from that of `now`.
 pub fn format_time(at: i64, now: i64, zone: &TimeZone) -> String {
     let time = zoned(at, zone);
     let date = if time.year() == zoned(now, zone).year() { "%a %-d %b" } else { "%a %-d %b %Y" };
@@ -42,7 +42,7 @@ pub fn format_time_range(from: i64, to: i64, now: i64, zone: &TimeZone) -> Strin
     format!("{} to {end}, {}{change}", format_time(from, now, zone), zone_name(zone))
 }
 
-/// The zone's name, such as `Europe/Madrid`.
+/// Returns the zone's name, such as `Europe/Madrid`.
 pub fn zone_name(zone: &TimeZone) -> &str {
     match zone.iana_name() {
         Some("Etc/UTC") => "UTC",

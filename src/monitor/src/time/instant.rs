@@ -1,4 +1,4 @@
-//! Points in time: `1798318800`, `2026-12-26 22:00`, `sat 22:00`, `+2h`, `2h ago`.
+//! Parses points in time: `1798318800`, `2026-12-26 22:00`, `sat 22:00`, `+2h`, `2h ago`.
 
 use super::crontab::MONTHS;
 use super::{is_digits, normalize, parse_duration, parse_time_of_day, parse_weekday, zone_name};
@@ -10,14 +10,15 @@ const EXAMPLES: &str = "write 2026-12-26 22:00, tomorrow 08:00, +2h, 2h ago or U
 /// Days to search for a date without a year; 29 February can be eight years away.
 const MAX_SEARCH_DAYS: usize = 8 * 366;
 
-/// Where a field's times usually are. It decides what `2h` and a time without a date mean.
+/// Whether a field usually refers to the past or the future. It determines what `2h` and a time without a
+/// date mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// `2h` is two hours ago, and `22:00` the most recent one.
     Past,
     /// `2h` is in two hours, and `22:00` the next one.
     Future,
-    /// `2h` is refused as ambiguous, and `22:00` is the next one.
+    /// `2h` is rejected as ambiguous, and `22:00` is the next one.
     Either,
 }
 
@@ -38,7 +39,7 @@ fn malformed() -> String {
     format!("is not a time; {EXAMPLES}")
 }
 
-/// `None` = the input is not a number.
+/// Parses Unix seconds. Returns `None` if the input is not a number.
 fn unix_time(input: &str) -> Option<Result<i64, String>> {
     let number = input.strip_prefix('@').unwrap_or(input);
     let (seconds, fraction) = number.split_once('.').unwrap_or((number, "0"));
@@ -65,7 +66,7 @@ fn unix_time(input: &str) -> Option<Result<i64, String>> {
     }))
 }
 
-/// `None` = the input is not relative to now.
+/// Parses a time relative to now. Returns `None` if the input has another form.
 fn relative_time(input: &str, now: i64, direction: Direction) -> Option<Result<i64, String>> {
     if input == "now" {
         return Some(Ok(now));
@@ -117,7 +118,7 @@ fn split_zone(input: &str) -> Result<(&str, Option<TimeZone>), String> {
 fn wall_clock_time(input: &str, now: i64, zone: &TimeZone, direction: Direction) -> Result<i64, String> {
     let (input, own_zone) = split_zone(input)?;
     let zone = own_zone.as_ref().unwrap_or(zone);
-    // jiff would ignore a zone or an offset that is still there.
+    // jiff would ignore any zone or offset that remains in the input.
     let has_zone = input.contains(['[', '+']) || input.matches('-').count() > 2;
     let time = match input.parse::<DateTime>() {
         Ok(time) if !has_zone => time,
@@ -128,7 +129,7 @@ fn wall_clock_time(input: &str, now: i64, zone: &TimeZone, direction: Direction)
     };
     let (candidates, name) = (zone.to_ambiguous_timestamp(time), zone_name(zone));
     match candidates.offset() {
-        // Some zones change their clocks at midnight. Their days still start.
+        // Some zones change their clocks at midnight, but the start of a day must always be accepted.
         _ if time.time() == Time::midnight() => {}
         AmbiguousOffset::Unambiguous { .. } => {}
         AmbiguousOffset::Gap { .. } => return Err(format!("does not exist in {name}: the clocks skip it")),
@@ -141,7 +142,7 @@ fn wall_clock_time(input: &str, now: i64, zone: &TimeZone, direction: Direction)
     candidates.compatible().map(Timestamp::as_second).map_err(|_| malformed())
 }
 
-/// The parts of a date and time that the input states.
+/// The parts of a date and time that the input specifies.
 #[derive(Default)]
 struct DateParts {
     year: Option<i16>,
@@ -203,7 +204,7 @@ impl DateParts {
 
     /// Completes a missing year or date with the nearest one in `direction`.
     fn resolve(&self, now: DateTime, direction: Direction) -> Result<DateTime, String> {
-        let no_such_date = || "is not a date of the calendar".to_owned();
+        let no_such_date = || "is not a valid date".to_owned();
         let on = |date: Date| {
             date.at(0, 0, 0, 0).saturating_add(SignedDuration::from_secs(self.second.unwrap_or(0).into()))
         };
@@ -238,12 +239,13 @@ fn take<T>(words: &mut Vec<&str>, parse: impl Fn(&str) -> Option<T>) -> Option<T
     Some(value)
 }
 
-/// The number of `1st` or `26.`.
+/// Strips the suffix from a day such as `1st` or `26.`.
 pub(super) fn day_of_month(word: &str) -> &str {
     ["st", "nd", "rd", "th", "."].iter().find_map(|suffix| word.strip_suffix(suffix)).unwrap_or(word)
 }
 
-/// Year, month and day of `2026-12-26`, `2026/12/26` or `26.12.2026`. `None` = the word is not three numbers.
+/// Parses `2026-12-26`, `2026/12/26` or `26.12.2026` into year, month and day. Returns `None` if the word is
+/// not three numbers.
 fn numeric_date(word: &str) -> Option<Result<(i16, i8, i8), String>> {
     let numbers: Vec<&str> = word.split(['-', '/', '.']).collect();
     let (year, month, day) = match numbers[..] {
@@ -334,7 +336,7 @@ mod tests {
             ("01/02/2027 10:00", "ambiguous date"),
             ("20270101", "ambiguous"),
             ("202612262200", "ambiguous"),
-            ("2027-02-30", "not a date"),
+            ("2027-02-30", "not a valid date"),
             ("fri 2026-12-26", "is a Saturday"),
             ("tomorrow 01:75", "go up to 59"),
             ("22:00 Europe/Atlantis", "unknown time zone"),

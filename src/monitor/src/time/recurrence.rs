@@ -1,4 +1,5 @@
-//! Recurring starts: `daily 02:00`, `mon-fri 22:00`, `1 02:00`, `last 23:00`, `@weekly`, or a cron pattern.
+//! Parses and describes recurring schedules: `daily 02:00`, `mon-fri 22:00`, `1 02:00`, `last 23:00`,
+//! `@weekly`, or a cron pattern.
 
 use super::crontab::{LAST_DAY, MONTHS};
 use super::format::format_runs;
@@ -18,12 +19,12 @@ const SHORTCUTS: [(&str, &str); 7] = [
     ("@yearly", "0 0 1 1 *"),
     ("@annually", "0 0 1 1 *"),
 ];
-/// Words that people add and that change nothing.
+/// Filler words that are ignored.
 const FILLERS: [&str; 9] = ["every", "each", "at", "on", "the", "of", "and", "weekly", "monthly"];
-/// A description lists up to this many times of day.
+/// Maximum number of times of day that a description lists individually.
 const MAX_LISTED_TIMES: u32 = 4;
 
-/// Parses when something recurs into the pattern to store, which [`Crontab::from_stored`] reads.
+/// Parses a recurring schedule into the pattern to store, which [`Crontab::from_stored`] reads.
 ///
 /// # Errors
 /// If it is malformed or never occurs.
@@ -62,7 +63,8 @@ pub fn parse_recurrence(text: &str) -> Result<String, String> {
         return Err(format!("a schedule cannot start at {time}; use a whole minute from 00:00 to 23:59"));
     }
     let (dates, weekdays) = match dates(days) {
-        // "weekly 1", "every 2nd day" and "monthly on sat" mean something else than their remaining words.
+        // In "weekly 1", "every 2nd day" and "monthly on sat", dropping the filler words would change the
+        // meaning.
         Some(_) if has("weekly") || (has("every") && has("day") && !has("month")) => return Err(malformed()),
         None if has("monthly") => return Err(malformed()),
         Some(dates) => (dates, "*".to_owned()),
@@ -71,7 +73,8 @@ pub fn parse_recurrence(text: &str) -> Result<String, String> {
     Crontab::to_stored(&format!("{} {} {dates} * {weekdays}", second % 3600 / 60, second / 3600))
 }
 
-/// Cron's day-of-month field for `1`, `1st, 15th`, `1-7` or `last day of month`. `None` = the words are something else.
+/// Returns cron's day-of-month field for `1`, `1st, 15th`, `1-7` or `last day of month`, or `None` if the
+/// words are not dates.
 fn dates(words: &[&str]) -> Option<String> {
     let items =
         words.iter().flat_map(|word| word.split(',')).filter(|item| !["", "day", "month"].contains(item));
@@ -82,7 +85,8 @@ fn dates(words: &[&str]) -> Option<String> {
     Some(items.map(date).collect::<Option<Vec<_>>>()?.join(",")).filter(|dates| !dates.is_empty())
 }
 
-/// Cron's weekday field for flags from Monday to Sunday. It is one range where possible, which earlier releases can read.
+/// Returns cron's weekday field for flags from Monday to Sunday. It is one range where possible, which
+/// earlier releases can read.
 fn cron_weekdays(days: [bool; 7]) -> String {
     let selected = |day: &usize| days[day % 7];
     let range = |first: usize| {
@@ -96,7 +100,7 @@ fn cron_weekdays(days: [bool; 7]) -> String {
 }
 
 impl Crontab {
-    /// The schedule in words: `Mon to Fri at 22:00`.
+    /// Describes the schedule: `Mon to Fri at 22:00`.
     pub fn describe(&self) -> String {
         let values = |bits: u64| (0..60).filter(move |value| bits >> value & 1 == 1);
         let numbers = |bits: u64| format_runs(values(bits), |value| value.to_string());

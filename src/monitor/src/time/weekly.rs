@@ -1,4 +1,4 @@
-//! Weekdays and times of day: `mon-fri`, `22:00`, `22:00-06:00`.
+//! Parses weekdays and times of day: `mon-fri`, `22:00`, `22:00-06:00`.
 
 use super::crontab::WEEKDAYS;
 use super::{DAY_S, is_digits, normalize};
@@ -10,7 +10,7 @@ pub fn parse_weekday(text: &str) -> Option<usize> {
     find(&name).or_else(|| find(name.strip_suffix('s')?)).map(|from_sunday| (from_sunday + 6) % 7)
 }
 
-/// Lower-case input in which every way of writing a range has become a hyphen without spaces.
+/// Converts the input to lower case, and every range separator to a hyphen without spaces.
 fn with_plain_ranges(text: &str) -> Result<String, String> {
     let text = normalize(text)?.to_lowercase();
     let text = [" to ", " through ", " until ", ".."].iter().fold(text, |text, word| text.replace(word, "-"));
@@ -20,7 +20,7 @@ fn with_plain_ranges(text: &str) -> Result<String, String> {
 /// Parses lists and ranges of weekdays into flags for Monday to Sunday. Empty input selects every day.
 ///
 /// # Errors
-/// Names the part that is not a weekday.
+/// If a part of the input is not a weekday. The message names that part.
 pub fn parse_weekdays(text: &str) -> Result<[bool; 7], String> {
     let text = with_plain_ranges(text)?;
     let day = |name: &str| {
@@ -55,7 +55,7 @@ pub fn parse_time_of_day(text: &str) -> Result<u32, String> {
     let parts: Vec<&str> = match (clock, clock.split_once('.')) {
         ("midnight", _) => vec!["0"],
         ("noon", _) => vec!["12"],
-        // Only with two digits: 8.5 may mean half past eight.
+        // Require two digits, because 8.5 could mean half past eight.
         (_, Some((hour, minute))) if minute.len() == 2 => vec![hour, minute],
         _ if clock.len() == 4 && is_digits(clock) => vec![&clock[..2], &clock[2..]],
         _ => clock.split(':').collect(),

@@ -17,7 +17,7 @@ const DISABLED_GROUP: GroupId = GroupId(12);
 struct Assignment {
     name: String,
     module: usize,
-    /// The last state that the evaluator had for it.
+    /// The last state that the evaluator produced for this assignment.
     state: AlertState,
     is_forced: bool,
 }
@@ -40,7 +40,7 @@ impl Alerts {
         let (actions, templates) = (inputs.list("actions"), inputs.list("templates"));
         let channel = |name: &str| {
             let found = actions.iter().zip(0u32..).find(|(action, _)| action.text("name") == name);
-            found.map(|(_, id)| id).ok_or(format!("the action {name} is not known"))
+            found.map(|(_, id)| id).ok_or(format!("unknown action {name}"))
         };
         let mut alerting = Alerting { muted: vec![DISABLED_GROUP], ..Alerting::default() };
         let mut fields = Vec::new();
@@ -59,13 +59,13 @@ impl Alerts {
         }
         calendars.dedup();
         if calendars.len() > 1 {
-            return Err("all rules have the same calendar".to_owned());
+            return Err("all rules must have the same calendar".to_owned());
         }
 
         let (alerts, mut assignments) = (inputs.list("alerts"), Vec::new());
         for (alert, id) in alerts.iter().zip(0..) {
             let mut rule =
-                rules.get(&alert.text("template")).ok_or("an alert's template is not known")?.clone();
+                rules.get(&alert.text("template")).ok_or("an alert refers to an unknown template")?.clone();
             let module = estate.module_named(&alert.text("module"))?;
             (rule.id, rule.scope.modules) = (id, estate.modules[module].0.name.clone());
             for action in alert.list("actions") {
@@ -79,7 +79,7 @@ impl Alerts {
                 match action.int("module_action_threshold", 0) {
                     0 => {}
                     seconds if alerts.len() == 1 => _ = alerting.min_intervals.insert(way, seconds),
-                    _ => return Err("a channel has the same minimum interval for all alerts".to_owned()),
+                    _ => return Err("a channel must have the same minimum interval for all alerts".to_owned()),
                 }
             }
             alerting.rules.push(rule);
@@ -108,8 +108,8 @@ impl Alerts {
         })
     }
 
-    /// Evaluates a module as a data server does that has just taken it over. A vector has no time between its steps, so no timer
-    /// runs.
+    /// Evaluates a module like a data server that has just taken it over. No time passes between a vector's
+    /// steps, so no timer runs.
     pub(super) fn evaluate(&mut self, estate: &Estate, module: usize, cause: Cause<'_>, ctx: &Context<'_>) {
         let subject = estate.subject(module);
         let mut evaluator = Evaluator::default();
@@ -158,7 +158,7 @@ impl Alerts {
         }
     }
 
-    /// Applies an operator's `UPDATE` of one column. `false` = the column is not known.
+    /// Applies an operator's `UPDATE` of one column. Returns `false` if the column is unknown.
     pub(super) fn update(&mut self, table: &str, column: &str, value: u32) -> bool {
         if (table, column) == ("tevent", "status") {
             self.is_in_progress = value == 2;
@@ -191,7 +191,7 @@ impl Alerts {
         Json::Object(self.assignments.iter().map(columns).collect())
     }
 
-    /// The modules of an agent that have a fired alert.
+    /// Returns the modules of an agent that have a fired alert.
     pub(super) fn fired(&self, estate: &Estate, agent: AgentId) -> Vec<(ModuleId, Severity)> {
         let fired =
             self.assignments.iter().zip(&self.alerting.rules).filter(|(one, _)| one.state.counters.fired > 0);
@@ -200,7 +200,7 @@ impl Alerts {
         fired.map(|(module, priority)| (module.id, priority)).collect()
     }
 
-    /// What the store reads for the data servers.
+    /// Builds the cascade that the store would load for the data servers.
     fn cascade(&self, estate: &Estate) -> HashMap<AgentId, Above> {
         let above = |agent: &Agent| Above {
             name: agent.alias.clone(),

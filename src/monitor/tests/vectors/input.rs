@@ -1,4 +1,4 @@
-//! Reads a vector's inputs, and notices those that the runner never read.
+//! Reads a vector's inputs, and tracks those that the runner never read.
 
 use serde_json::Value as Json;
 use std::cell::RefCell;
@@ -22,12 +22,12 @@ impl<'a> Input<'a> {
         Input { value, path: format!("{}/{key}", self.path), read: self.read.clone() }
     }
 
-    /// An object within this one. Its keys have to be read one by one.
+    /// Returns a nested object. Each of its keys must be read individually.
     pub(super) fn object(&self, key: &str) -> Input<'a> {
         self.child(&self.value[key], key)
     }
 
-    /// The objects of a list.
+    /// Returns the objects of a list.
     pub(super) fn list(&self, key: &str) -> Vec<Input<'a>> {
         let list = self.object(key);
         let items = list.value.as_array().into_iter().flatten().enumerate();
@@ -38,13 +38,13 @@ impl<'a> Input<'a> {
         !self.value[key].is_null()
     }
 
-    /// A value with everything in it.
+    /// Returns a value and marks all its contents as read.
     pub(super) fn json(&self, key: &str) -> &'a Json {
         self.read.borrow_mut().insert(format!("{}/{key}", self.path));
         &self.value[key]
     }
 
-    /// A value of the wrong type does not count as read.
+    /// Converts a value and marks it as read. A value of the wrong type does not count as read.
     fn typed<T>(&self, key: &str, convert: impl Fn(&'a Json) -> Option<T>) -> Option<T> {
         convert(&self.value[key]).inspect(|_| _ = self.json(key))
     }
@@ -79,7 +79,7 @@ impl<'a> Input<'a> {
         self.flag_or(key, false)
     }
 
-    /// The paths of the values that were never read.
+    /// Returns the paths of the values that were never read.
     pub(super) fn unread(&self) -> Vec<String> {
         if self.read.borrow().contains(&self.path) {
             return Vec::new();

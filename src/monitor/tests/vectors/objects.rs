@@ -42,7 +42,7 @@ pub(super) fn agent(input: &Input<'_>, id: AgentId) -> Result<Agent, String> {
         address: input.text("address"),
         group: GroupId(input.int("id_group", 10)),
         interval_s: input.int("interval", 300),
-        mode: *modes.get(input.int("mode", 1usize)).ok_or("the agent's mode is not known")?,
+        mode: *modes.get(input.int("mode", 1usize)).ok_or("unknown agent mode")?,
         disabled: input.flag("disabled"),
         quiet: input.flag("quiet"),
         ignore_unknown: input.flag("ignore_unknown"),
@@ -62,7 +62,7 @@ pub(super) fn module(input: &Input<'_>) -> Result<Module, String> {
     };
     let type_name = input.text("type");
     let module_type =
-        ModuleType::from_name(&type_name).ok_or(format!("the type {type_name} is not known"))?;
+        ModuleType::from_name(&type_name).ok_or(format!("unknown module type {type_name}"))?;
     let disabled_events = match input.json("disabled_types_event") {
         Json::String(text) => serde_json::from_str(text).map_err(|error| error.to_string())?,
         other => other.clone(),
@@ -103,7 +103,7 @@ pub(super) fn module(input: &Input<'_>) -> Result<Module, String> {
 }
 
 pub(super) fn status(input: &Input<'_>, key: &str, default: Status) -> Result<Status, String> {
-    Status::from_number(input.int(key, default as u8)).ok_or(format!("{key} is no status"))
+    Status::from_number(input.int(key, default as u8)).ok_or(format!("{key} is not a valid status"))
 }
 
 pub(super) fn module_state(module: &Module, input: &Input<'_>) -> Result<ModuleState, String> {
@@ -122,7 +122,7 @@ pub(super) fn module_state(module: &Module, input: &Input<'_>) -> Result<ModuleS
     })
 }
 
-/// `field1` to `field3` of a template or an action, and the same for the recovery.
+/// Reads `field1` to `field3` of a template or an action, and their recovery counterparts.
 pub(super) fn fields(input: &Input<'_>) -> Fields {
     let texts = |suffix: &str| (1..=3).map(|number| input.text(&format!("field{number}{suffix}"))).collect();
     Fields { fired: texts(""), recovered: texts("_recovery") }
@@ -142,15 +142,15 @@ fn condition(input: &Input<'_>) -> Result<Condition, String> {
         "not_equal" => Condition::NotEqual { value: value() },
         "regex" => Condition::Regex { pattern: Pattern::in_any_case(value()), matches: matches() },
         "onchange" => Condition::Onchange { changes: matches() },
-        keyword => Condition::typed(keyword).map_err(|_| format!("the condition {keyword} is not known"))?,
+        keyword => Condition::typed(keyword).map_err(|_| format!("unknown condition {keyword}"))?,
     })
 }
 
-/// Seconds since midnight of a time such as `22:30:00`.
+/// Parses a time such as `22:30:00` into seconds since midnight.
 fn second(time: &str) -> Result<u32, String> {
     let parts = time.split(':').filter(|part| !part.is_empty()).zip([3600, 60, 1]);
     parts
-        .map(|(part, seconds)| Ok(part.parse::<u32>().map_err(|_| format!("{time} is no time"))? * seconds))
+        .map(|(part, seconds)| Ok(part.parse::<u32>().map_err(|_| format!("{time} is not a valid time"))? * seconds))
         .sum()
 }
 
@@ -178,7 +178,7 @@ fn window(input: &Input<'_>) -> Result<Window, String> {
     Ok(window)
 }
 
-/// A template as a rule without scope and channels. `channel` gives the id of an action.
+/// Converts a template to a rule without scope or channels. `channel` returns the id of an action.
 pub(super) fn rule(input: &Input<'_>, channel: impl Fn(&str) -> Result<u32, String>) -> Result<Rule, String> {
     let priority = input.int("priority", 4u8);
     let priority = PRIORITIES.iter().map(|(_, one)| *one).find(|one| *one as u8 == priority);
@@ -194,7 +194,7 @@ pub(super) fn rule(input: &Input<'_>, channel: impl Fn(&str) -> Result<u32, Stri
             starts_over: input.flag("min_alerts_reset_counter"),
             recovers,
         },
-        priority: priority.ok_or("the priority is not known")?,
+        priority: priority.ok_or("unknown priority")?,
         default_action: input.optional_text("default_action").map(|name| channel(&name)).transpose()?,
         fields: fields(input),
         disable_event: input.flag("disable_event"),
@@ -202,12 +202,13 @@ pub(super) fn rule(input: &Input<'_>, channel: impl Fn(&str) -> Result<u32, Stri
     Ok(Rule { template, tells_end: recovers, description: input.text("description"), ..Rule::default() })
 }
 
-/// The special days that apply to a template: those of its calendar, for all groups or for its own.
+/// Returns the holidays that apply to a template: those of its calendar, for all groups or for the template's
+/// group.
 pub(super) fn calendar(template: &Input<'_>, days: &[Input<'_>]) -> Result<Vec<SpecialDay>, String> {
     let (calendar, group) = (template.int("special_day", 0u32), template.int("id_group", 0u32));
     let mut entries = Vec::new();
     for day in days {
-        // It is only a comment.
+        // Mark the description as read; it is only a comment.
         day.text("description");
         let date: jiff::civil::Date = day.text("date").parse().map_err(|error| format!("{error}"))?;
         let entry = SpecialDay {

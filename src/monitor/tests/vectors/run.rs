@@ -1,5 +1,5 @@
-//! Runs semantic vectors through the production code. A vector fails if the runner does not apply one of its inputs. Kinds of
-//! vectors that this crate has no code for are listed with the reason.
+//! Runs semantic test vectors through the production code. A vector fails if the runner does not apply one of
+//! its inputs. Kinds of vectors that this crate does not implement are skipped and listed with the reason.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod alerts;
@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 use std::path::Path;
 use world::{START, World};
 
-/// `expected` is a subset of `got`.
+/// Returns the first difference, or `None` if `expected` is a subset of `got`.
 fn differs(expected: &Json, got: &Json, path: &str) -> Option<String> {
     let no = || Some(format!("{path}: expected {expected}, got {got}"));
     match (expected, got) {
@@ -58,7 +58,7 @@ fn parsed<T: serde::de::DeserializeOwned>(inputs: &Input<'_>, key: &str) -> Resu
     serde_json::from_value(inputs.json(key).clone()).map_err(|error| format!("{key}: {error}"))
 }
 
-/// The graph's points as minimum, average and maximum; `null` if it has none.
+/// Returns the graph's points as minimum, average and maximum; `null` if it has none.
 fn graph_of(inputs: &Input<'_>) -> Result<Json, String> {
     let (from, to) = (inputs.int("from", 0), inputs.int("to", 0));
     // A stored value lasts until the next one, whatever the module's interval.
@@ -73,7 +73,7 @@ fn graph_of(inputs: &Input<'_>) -> Result<Json, String> {
     Ok(json!({"count": parts.len(), "samples": samples}))
 }
 
-/// `None` if this crate has no code for the kind.
+/// Computes a vector's result. Returns `None` if this crate does not implement its kind.
 fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
     Ok(Some(match kind {
         "numeric" => json!({"numeric": parse_number(&inputs.text("value")).is_some()}),
@@ -102,7 +102,7 @@ fn compute(kind: &str, inputs: &Input<'_>) -> Result<Option<Json>, String> {
     }))
 }
 
-/// Runs one vector. `Ok(false)` if this crate has no code for its kind.
+/// Runs one vector. Returns `Ok(false)` if this crate does not implement its kind.
 pub(crate) fn run(case: &Json) -> Result<bool, String> {
     let (id, inputs) = (case["id"].as_str().unwrap(), Input::new(&case["inputs"]));
     let computed =
@@ -112,22 +112,23 @@ pub(crate) fn run(case: &Json) -> Result<bool, String> {
     if !unread.is_empty() {
         return Err(format!("{id}: these inputs are not applied: {}", unread.join(", ")));
     }
-    // The vector's source takes it for a number; we refuse it (docs/monitoring.md, "Numbers").
+    // The vector's source accepts this input as a number, but Elpis rejects it (docs/monitoring.md,
+    // "Numbers").
     let expected = if id == "numeric-009" { json!({"numeric": false}) } else { case["expected"].clone() };
     differs(&expected, &computed, id).map_or(Ok(true), Err)
 }
 
-/// What became of the cases.
+/// The results of a run.
 #[derive(Default)]
 pub(crate) struct Tally {
     pub(crate) passed: usize,
-    /// Expected and found.
+    /// The failures, each with the expected and the actual value.
     pub(crate) failed: Vec<String>,
-    /// With the reason.
+    /// The skipped vectors, each with the reason.
     pub(crate) skipped: Vec<String>,
 }
 
-/// Runs all files of a folder.
+/// Runs all vector files in a directory.
 pub(crate) fn all(folder: &Path) -> Tally {
     let mut tally = Tally::default();
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -140,7 +141,7 @@ pub(crate) fn all(folder: &Path) -> Tally {
                 Ok(true) => tally.passed += 1,
                 Ok(false) => {
                     tally.skipped.push(format!(
-                        "{}: this crate has no code for its kind, {}",
+                        "{}: this crate does not implement the kind {}",
                         case["id"], case["kind"]
                     ));
                 }

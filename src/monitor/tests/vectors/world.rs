@@ -1,4 +1,4 @@
-//! The agents and modules of a scenario, and what its steps do to them.
+//! The agents and modules of a scenario, and the execution of its steps.
 
 use super::alerts::Alerts;
 use super::input::Input;
@@ -57,18 +57,18 @@ impl Estate {
         Ok(estate)
     }
 
-    /// The index of the agent that a key names; the first agent if the key is missing.
+    /// Returns the index of the agent that a key names, or of the first agent if the key is missing.
     fn agent_in(&self, input: &Input<'_>, key: &str) -> Result<usize, String> {
         let Some(name) = input.optional_text(key) else { return Ok(0) };
         self.agents
             .iter()
             .position(|agent| agent.name == name)
-            .ok_or(format!("the agent {name} is not known"))
+            .ok_or(format!("unknown agent {name}"))
     }
 
     pub(super) fn module_named(&self, name: &str) -> Result<usize, String> {
         let found = self.modules.iter().position(|(module, _)| module.name == name);
-        found.ok_or(format!("the module {name} is not known"))
+        found.ok_or(format!("unknown module {name}"))
     }
 
     pub(super) fn subject(&self, index: usize) -> Subject<'_> {
@@ -81,7 +81,7 @@ impl Estate {
         self.modules.iter().filter(move |(module, _)| module.agent == agent)
     }
 
-    /// The critical module that pauses this one.
+    /// Returns the critical module that pauses this one, if any.
     fn paused_by(&self, index: usize) -> Option<&Module> {
         let (safe, state) = &self.modules[self.safe_module.filter(|safe| *safe != index)?];
         (state.status == Status::Critical && safe.agent == self.modules[index].0.agent).then_some(safe)
@@ -156,7 +156,7 @@ impl World {
             "storm" => self.mute = step.flag("value"),
             "forced_alerts" => self.alerts.run_forced(&self.estate, now),
             "sql" => self.update(&step.text("sql"))?,
-            other => return Err(format!("the step {other} is not known")),
+            other => return Err(format!("unknown step {other}")),
         }
         Ok(self.result(now))
     }
@@ -187,7 +187,7 @@ impl World {
 
     /// Applies `UPDATE table SET column=number, …` to all rows.
     fn update(&mut self, sql: &str) -> Result<(), String> {
-        let unknown = || format!("the statement {sql} is not applied");
+        let unknown = || format!("unsupported statement {sql}");
         let statement = sql.strip_suffix(" WHERE event_type='alert_fired'").unwrap_or(sql);
         let (table, assignments) = statement
             .strip_prefix("UPDATE ")

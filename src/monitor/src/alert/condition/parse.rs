@@ -5,7 +5,8 @@ use crate::alert::{Aggregate, Since};
 use crate::time::{Unit, format_duration, parse_duration_in};
 use crate::{Pattern, parse_number};
 
-/// In all these tables, the first spelling of a value is the one that is shown and stored.
+/// Conditions without arguments. In this table and those below, the first spelling of a value is the one that
+/// is displayed and stored.
 const KEYWORDS: [(&str, Condition); 9] = [
     ("critical", Condition::Critical),
     ("warning", Condition::Warning),
@@ -47,10 +48,11 @@ const AGGREGATES: [(&str, Aggregate); 8] = [
 ];
 const PERIODS: [(&str, Since); 3] =
     [("today", Since::Today), ("this week", Since::ThisWeek), ("this month", Since::ThisMonth)];
-/// The longest period of an aggregate. Its samples are read again for each evaluation.
+/// Maximum period of an aggregate, in seconds. It is limited because the samples are read again for each
+/// evaluation.
 const MAX_PERIOD_S: u32 = 31 * 86_400;
 
-/// The text after a prefix in any letter case, unless it is empty.
+/// Strips a case-insensitive prefix. Returns `None` if the prefix is absent or nothing follows it.
 fn after<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (head, rest) = text.split_at_checked(prefix.len())?;
     Some(rest.trim()).filter(|rest| head.eq_ignore_ascii_case(prefix) && !rest.is_empty())
@@ -64,10 +66,10 @@ fn spelling<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &'static st
     table.iter().find(|(_, one)| one == value).map_or("", |(text, _)| text)
 }
 
-/// A number; a percent sign after it is only its unit.
+/// Parses a number, ignoring a trailing percent sign.
 fn number(text: &str) -> Result<f64, String> {
     let digits = text.trim().trim_end_matches('%').trim_end();
-    // A comma is the decimal separator, but nobody writes 10,000 to mean 10.
+    // A comma is a decimal separator, but 10,000 almost certainly does not mean 10.
     if digits.ends_with(",000") {
         return Err(format!("{text:?} is ambiguous; write the number without a thousands separator"));
     }
@@ -80,7 +82,7 @@ fn range(text: &str, inside: bool) -> Result<Condition, String> {
         text.split_once("..").ok_or_else(|| format!("{text:?} is not a range such as 10..20"))?;
     let (min, max) = (number(low)?, number(high)?);
     if min >= max {
-        return Err(format!("{text:?} ends before it begins"));
+        return Err(format!("the range {text:?} is empty; put the lower number first"));
     }
     Ok(Condition::MaxMin { min, max, inside })
 }
@@ -106,7 +108,7 @@ fn period(text: &str) -> Result<Since, String> {
     parse_duration_in(&format!("{count}{duration}"), Unit::Seconds, 1..=MAX_PERIOD_S).map(Since::Last)
 }
 
-/// What follows `avg of`: a period, a comparison and a number.
+/// Parses the text after a function such as `avg of`: a period, a comparison and a number.
 fn aggregate(of: Aggregate, text: &str) -> Result<Condition, String> {
     let split = |(at, _): (usize, char)| {
         let (period, rest) = text.split_at_checked(at)?;
@@ -137,7 +139,7 @@ impl Condition {
     /// Parses a condition.
     ///
     /// # Errors
-    /// A message for the user, with the accepted forms.
+    /// If the input is not a valid condition. The message lists the accepted forms.
     pub fn typed(input: &str) -> Result<Condition, String> {
         let text = input.trim();
         if let Some((_, condition)) = KEYWORDS.iter().find(|(word, _)| text.eq_ignore_ascii_case(word)) {
@@ -162,9 +164,10 @@ impl Condition {
             return comparison(is, rest);
         }
         Err(format!(
-            "{input:?} is not understood; there are critical, warning, unknown, not normal, changed, unchanged, always, \
-             above 90, at least 90, below 10, at most 10, within 10..20, outside 10..20, is 0, is not 0, matches TEXT, \
-             matches not TEXT and avg of last 15 min above 90"
+            "{input:?} is not a valid condition; use one of critical, warning, unknown, not normal, \
+             changed, unchanged, always, above 90, at least 90, below 10, at most 10, within 10..20, \
+             outside 10..20, is 0, is not 0, matches TEXT, matches not TEXT or avg of last 15 min above \
+             90"
         ))
     }
 
@@ -174,7 +177,7 @@ impl Condition {
         Condition::typed(text).unwrap_or_else(|reason| Condition::Invalid { text: text.to_owned(), reason })
     }
 
-    /// Formats it so that [`Condition::typed`] reads it back.
+    /// Formats the condition in the syntax that [`Condition::parse`] accepts.
     pub fn shown(&self) -> String {
         match self {
             Condition::Max { limit } => format!("above {limit}"),
@@ -260,13 +263,13 @@ mod tests {
     #[test]
     fn errors_say_what_to_write() {
         for (input, reason) in [
-            ("", "there are critical, warning"),
-            ("é", "there are critical"),
+            ("", "use one of critical, warning"),
+            ("é", "use one of critical"),
             ("above high", "not a number"),
             ("above 90 MB", "in the module's unit"),
-            ("outside 20..10", "ends before it begins"),
+            ("outside 20..10", "put the lower number first"),
             ("above 10,000", "thousands separator"),
-            ("matches (", "not understood"),
+            ("matches (", "is invalid"),
             ("avg of today", "comparison is missing"),
             ("avg of yesterday above 1", "not a period"),
             ("avg of last 90 d above 1", "31 d"),

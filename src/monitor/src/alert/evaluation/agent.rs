@@ -4,29 +4,29 @@ use super::{Acknowledged, AlertState, SilenceRole};
 use crate::ModuleId;
 use std::collections::BTreeMap;
 
-/// A module and the id of a rule.
+/// A module id and a rule id.
 pub type AlertKey = (ModuleId, u32);
 
-/// The alerts of an agent as the database has them.
+/// An agent's alerts as stored in the database.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoredAlerts {
-    /// By module and rule.
+    /// Alert states by module and rule.
     pub states: Vec<(AlertKey, AlertState)>,
-    /// By module.
+    /// Acknowledgements by module.
     pub acknowledged: Vec<(ModuleId, Acknowledged)>,
 }
 
-/// The alerts of an agent in memory. A module that matches no rule takes no space.
+/// An agent's alerts in memory. A module that matches no rule takes no space.
 #[derive(Clone, Debug, Default)]
 pub struct AgentAlerts {
     pub(super) states: BTreeMap<AlertKey, AlertState>,
     pub(super) acknowledged: BTreeMap<ModuleId, Acknowledged>,
-    /// When acknowledgements were made that have ended. The database may still have them for a moment.
+    /// Creation times of acknowledgements that have ended. The database may briefly still contain them.
     pub(super) ended: BTreeMap<ModuleId, i64>,
 }
 
 impl AgentAlerts {
-    /// Takes over an agent's alerts from the database.
+    /// Builds the in-memory state from the stored alerts, dropping idle ones.
     pub fn new(stored: StoredAlerts, now: i64) -> AgentAlerts {
         AgentAlerts {
             states: stored.states.into_iter().filter(|(_, state)| !state.is_idle(now)).collect(),
@@ -35,7 +35,8 @@ impl AgentAlerts {
         }
     }
 
-    /// Applies what operators have changed. `stored` was just read from the database, which may be behind the states in memory.
+    /// Applies changes made by operators. `stored` was just read from the database, which may lag behind the
+    /// states in memory.
     pub fn merge(&mut self, stored: AgentAlerts, exists: impl Fn(ModuleId) -> bool) {
         self.states.retain(|(module, _), _| exists(*module));
         self.ended.retain(|module, _| exists(*module));
@@ -46,7 +47,8 @@ impl AgentAlerts {
             }
             let state = self.states.entry(key).or_default();
             (state.disabled, state.standby) = (stored.disabled, stored.standby);
-            // Unacknowledging resets the stored count. That shows it even if the acknowledgement was never read.
+            // Unacknowledging resets the stored count, which reveals the change even if the acknowledgement
+            // was never read.
             if stored.counters.fired == 0 && (stored.begin, stored.firings) == (state.begin, state.firings) {
                 state.rearm();
             }
@@ -61,7 +63,7 @@ impl AgentAlerts {
         }
     }
 
-    /// The state of a rule on a module, unless it is idle.
+    /// Returns the state of a rule on a module, or `None` if it is idle.
     pub fn state(&self, key: AlertKey) -> Option<&AlertState> {
         self.states.get(&key)
     }
@@ -77,7 +79,7 @@ impl AgentAlerts {
         self.states.range_mut((module, 0)..=(module, u32::MAX))
     }
 
-    /// The role of a new alert of this rule, while the agent has been silent since `last_contact`.
+    /// Returns the role of a new alert of this rule for an agent that has not reported since `last_contact`.
     pub(super) fn silence_role(&self, rule: u32, last_contact: i64) -> SilenceRole {
         let represents = |((_, of), state): (&AlertKey, &AlertState)| {
             let detail = state.detail.as_ref().filter(|detail| *of == rule && detail.streak > 0);

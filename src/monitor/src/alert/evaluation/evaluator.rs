@@ -11,56 +11,57 @@ use crate::{Agent, AgentId, Context, Event, GroupId, ModuleId, Status};
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// An open alert on an aggregate is evaluated this often without samples, because its period moves.
+/// Seconds between evaluations of an open aggregate alert when no samples arrive. Its period keeps moving.
 const AGGREGATE_REFRESH_S: i64 = 60;
 
-/// The configuration of alerting.
+/// The alerting configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Alerting {
-    /// Rises with each change.
+    /// Incremented on each change.
     pub revision: u64,
-    /// All rules, by name.
+    /// All rules, sorted by name.
     pub rules: Vec<Rule>,
     /// All downtimes, including those that have ended.
     pub downtimes: Vec<Downtime>,
     /// Groups whose agents raise no alerts.
     pub muted: Vec<GroupId>,
-    /// Seconds between two triggers of the same alert, for the channels that have such a limit.
+    /// Minimum seconds between two triggers of the same alert, for each channel that has such a limit.
     pub min_intervals: BTreeMap<u32, u32>,
 }
 
-/// A rule needs an aggregate of a module's stored samples. The result is passed back as [`Cause::Aggregate`].
+/// A rule's request for an aggregate of a module's stored samples. The result is passed back as
+/// [`Cause::Aggregate`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AggregateRequest {
     /// The module's agent.
     pub agent: AgentId,
     /// The module and the rule.
     pub key: AlertKey,
-    /// What to compute.
+    /// The aggregate function to compute.
     pub function: Aggregate,
     /// The start of the period.
     pub since: Since,
-    /// A sample caused the request.
+    /// Whether a sample caused the request.
     pub has_new_sample: bool,
 }
 
-/// What evaluations have produced. All but the requests must be stored in one transaction.
+/// The results of evaluations. Everything except the aggregate requests must be stored in one transaction.
 #[derive(Debug, Default)]
 pub struct Output {
     /// States that have changed.
     pub states: Vec<(AgentId, AlertKey, AlertState)>,
-    /// For the outbox.
+    /// Notifications for the outbox.
     pub notifications: Vec<Notification>,
-    /// For the event log.
+    /// Events for the event log.
     pub events: Vec<Event>,
-    /// Modules whose acknowledgement has ended, and when it was made.
+    /// Modules whose acknowledgement has ended, each with the time of that acknowledgement.
     pub ended_acknowledgements: Vec<(ModuleId, i64)>,
-    /// To be read once the samples are stored.
+    /// Aggregates to read once the samples are stored.
     pub aggregate_requests: Vec<AggregateRequest>,
 }
 
 impl Output {
-    /// Whether nothing was produced.
+    /// Returns whether nothing was produced.
     pub fn is_empty(&self) -> bool {
         let Output { states, notifications, events, ended_acknowledgements, aggregate_requests } = self;
         states.len()
@@ -72,13 +73,14 @@ impl Output {
     }
 }
 
-/// The rules, the suppressions in effect, and the modules that wait for a time or for the end of a suppression.
+/// The rules, the active suppressions, and the modules that are waiting for a timer or for a suppression to
+/// end.
 #[derive(Debug, Default)]
 pub struct Evaluator {
     alerting: Alerting,
     /// The index of each rule, by its id.
     indexes: HashMap<u32, usize>,
-    /// The highest id that a rule has had. A higher one belongs to a rule that has not been loaded yet.
+    /// The highest rule id seen so far. A higher id belongs to a rule that has not been loaded yet.
     max_rule_id: u32,
     suppressions: Suppressions,
     timers: BTreeSet<(i64, AgentId, ModuleId)>,
@@ -100,13 +102,14 @@ impl Wakeup {
 }
 
 impl Evaluator {
-    /// The revision of the configuration.
+    /// Returns the revision of the configuration.
     pub fn revision(&self) -> u64 {
         self.alerting.revision
     }
 
-    /// Replaces the configuration. Returns `true` if any module may be affected: the caller then has to call
-    /// [`Evaluator::rules_for`] again, and evaluate them all. A changed downtime only affects modules that wait.
+    /// Replaces the configuration. Returns `true` if any module may be affected: the caller must then call
+    /// [`Evaluator::rules_for`] again and evaluate all modules. A changed downtime affects only waiting
+    /// modules.
     pub fn configure(&mut self, alerting: Alerting, ctx: &Context<'_>, zone: &TimeZone) -> bool {
         let Alerting { rules, muted, min_intervals, .. } = &self.alerting;
         let affects_all =
@@ -126,14 +129,14 @@ impl Evaluator {
         }
     }
 
-    /// Follows the clock: downtimes and rules' hours begin and end. Call it once a second.
+    /// Starts and ends downtimes and the rules' active hours. Call once per second.
     pub fn tick(&mut self, ctx: &Context<'_>, zone: &TimeZone) {
         if self.suppressions.update(&self.alerting, ctx, zone) {
             self.wake_waiting(ctx.now);
         }
     }
 
-    /// Whether [`Evaluator::pop_due`] would return a module.
+    /// Returns whether [`Evaluator::pop_due`] would return a module.
     pub fn has_due(&self, now: i64) -> bool {
         self.timers.first().is_some_and(|(at, ..)| *at <= now)
     }
@@ -145,7 +148,8 @@ impl Evaluator {
         Some((agent, module))
     }
 
-    /// The indexes of the enabled rules that apply to a module. They are valid until the configuration changes.
+    /// Returns the indexes of the enabled rules that apply to a module. They are valid until the
+    /// configuration changes.
     pub fn rules_for(&self, agent: &Agent, module: &str) -> Box<[u32]> {
         let applies = |(_, rule): &(u32, &Rule)| !rule.disabled && rule.scope.covers(agent, module);
         (0..).zip(&self.alerting.rules).filter(applies).map(|(index, _)| index).collect()
@@ -227,7 +231,7 @@ impl Evaluator {
             }
             wakeup.no_later_than((verdict == Verdict::Met).then_some(ctx.now + AGGREGATE_REFRESH_S));
         }
-        // Most modules, most of the time.
+        // Fast path: applies to most modules most of the time.
         if before.is_none() && verdict != Verdict::Met {
             return;
         }
@@ -278,7 +282,7 @@ impl Evaluator {
         let is_counting = |((_, rule), state): (&AlertKey, &AlertState)| {
             state.counters.matches > 0 && self.indexes.contains_key(rule)
         };
-        // A module without thresholds gets worse when a further rule on its value fires.
+        // For a module without thresholds, the problem gets worse when another rule on its value fires.
         let is_later = |((_, rule), state): (&AlertKey, &AlertState)| {
             let rule = self.indexes.get(rule).and_then(|index| self.alerting.rules.get(*index));
             let has_begun =
@@ -300,7 +304,8 @@ impl Evaluator {
         true
     }
 
-    /// Why a rule raises no alert for a module. The text completes "The alert was closed because …".
+    /// Returns the reason, if any, why a rule raises no alert for a module. The text completes "The alert was
+    /// closed because …".
     fn exclusion(
         &self,
         subject: &Subject<'_>,
@@ -354,8 +359,8 @@ impl Evaluator {
     }
 }
 
-/// Whether another node would continue differently without this change. A module that stays critical is stored once, and not
-/// with each sample.
+/// Returns whether the change must be stored for another node to continue correctly. A module that stays
+/// critical is stored once, not with each sample.
 fn needs_storing(mut before: AlertState, after: &AlertState, rule: &Rule) -> bool {
     if before.counters.matches >= rule.required_samples() && after.counters.matches > before.counters.matches
     {

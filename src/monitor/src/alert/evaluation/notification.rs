@@ -1,4 +1,4 @@
-//! The notifications and events that a transition results in.
+//! Builds the notifications and events for a transition.
 
 use super::transition::{Change, Inputs, Transition};
 use super::{Cause, SilenceRole, Subject};
@@ -16,17 +16,17 @@ pub struct Notification {
     pub rule: u32,
     /// The channel's id.
     pub channel: u32,
-    /// The problem has ended.
+    /// Whether this is a resolve rather than a trigger.
     pub is_resolve: bool,
     /// Identifies the problem: [`AlertState::begin`](super::AlertState::begin).
     pub begin: i64,
-    /// Firings since then. It tells repeats apart.
+    /// Number of firings since `begin`. Distinguishes repeated notifications.
     pub firings: u32,
-    /// Seconds to wait for other notifications of the same channel.
+    /// Group wait: seconds to wait for other notifications to the same channel.
     pub group_wait_s: u32,
     /// For an escalation: seconds after which it is sent if the problem is still open and unacknowledged. Otherwise 0.
     pub delay_s: u32,
-    /// Its content.
+    /// The notification's content.
     pub news: News,
 }
 
@@ -45,7 +45,7 @@ fn notification(rule: &Rule, subject: &Subject<'_>, tell: Tell, news: News) -> N
     }
 }
 
-/// The notifications of a transition.
+/// Returns the notifications for a transition.
 pub(super) fn notifications(next: &Transition, inputs: &Inputs<'_>) -> Vec<Notification> {
     if next.triggers.is_empty() && next.resolves.is_empty() {
         return Vec::new();
@@ -69,7 +69,7 @@ pub(super) fn notifications(next: &Transition, inputs: &Inputs<'_>) -> Vec<Notif
     next.triggers.iter().copied().chain(resolves).map(one).collect()
 }
 
-/// The event of a transition.
+/// Returns the event for a transition, if it has one.
 pub(super) fn event(next: &Transition, inputs: &Inputs<'_>, now: i64) -> Option<Event> {
     let Inputs { rule, subject, .. } = *inputs;
     let change = next.change.filter(|_| next.detail.silence != SilenceRole::Member)?;
@@ -116,9 +116,10 @@ fn alert_event(
     })
 }
 
-/// Fires a rule for a module on an operator's request, whatever its condition, hours and counters. Every channel of the rule
-/// is sent a trigger with the value `N/A` at once, and its resolve after it, so that no incident stays open. On standby nothing
-/// is sent. `times_fired` is the alert's current count; `now_ms` is Unix milliseconds, and identifies the firing.
+/// Fires a rule for a module at an operator's request, regardless of its condition, active hours and
+/// counters. Every channel of the rule is immediately sent a trigger with the value `N/A`, followed by its
+/// resolve so that no incident stays open. Nothing is sent on standby. `times_fired` is the alert's current
+/// count; `now_ms` (Unix milliseconds) identifies the firing.
 pub fn force(
     rule: &Rule,
     subject: &Subject<'_>,

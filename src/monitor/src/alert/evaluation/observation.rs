@@ -1,28 +1,29 @@
-//! Whether a rule's condition holds for a module, and for how many samples it has held.
+//! Evaluates a rule's condition for a module, and estimates how many consecutive samples have met it.
 
 use crate::alert::{Condition, Sample};
 use crate::safe_mode::is_paused;
 use crate::{Agent, Context, Module, ModuleId, ModuleState, ModuleType, Outcome, Status, interval_of};
 
-/// The module that is evaluated.
+/// The module being evaluated.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// Its agent.
+    /// The module's agent.
     pub agent: &'a Agent,
-    /// Its id. The id in `module` is not used, so that callers can pass settings that many modules share.
+    /// The module's id. The id in `module` is not used, so that callers can pass settings that many modules
+    /// share.
     pub id: ModuleId,
-    /// Its settings.
+    /// The module's settings.
     pub module: &'a Module,
-    /// Its current state.
+    /// The module's current state.
     pub state: &'a ModuleState,
 }
 
-/// Why a module is evaluated.
+/// The reason for an evaluation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Cause<'a> {
     /// A sample was accepted.
     Sample {
-        /// The value before it; `None` for the module's first sample.
+        /// The previous value; `None` for the module's first sample.
         previous: Option<&'a str>,
     },
     /// The status changed because samples are missing.
@@ -35,7 +36,7 @@ pub enum Cause<'a> {
         rule: u32,
         /// `None` if no sample is stored in the period.
         value: Option<f64>,
-        /// A sample has arrived since the last aggregate.
+        /// Whether a sample has arrived since the last aggregate.
         has_new_sample: bool,
     },
     /// Anything else: a timer, a changed rule or setting, the end of a suppression, a failover.
@@ -47,14 +48,15 @@ pub enum Cause<'a> {
 pub(super) enum Verdict {
     Met,
     NotMet,
-    /// An asynchronous module has sent nothing for so long that its value no longer counts.
+    /// An asynchronous module has sent no data for so long that its value has expired.
     Expired,
-    /// There is no current value to test. The alert stays as it is.
+    /// There is no current value to test. The alert is left unchanged.
     Indeterminate,
 }
 
 impl<'a> Cause<'a> {
-    /// The cause that processing a sample or a check's result gives; `None` if it concerns no alert.
+    /// Returns the cause for the outcome of a sample or check result, or `None` if the outcome does not
+    /// affect alerts.
     pub fn of_sample(outcome: &Outcome, previous: Option<&'a str>) -> Option<Cause<'a>> {
         match (&outcome.refused, outcome.changed) {
             _ if outcome.duplicate || outcome.late => None,
@@ -63,7 +65,7 @@ impl<'a> Cause<'a> {
         }
     }
 
-    /// Whether this evaluation counts as a sample for the condition.
+    /// Returns whether this evaluation counts as a sample for the condition.
     pub(super) fn is_sample_for(&self, rule: u32, condition: &Condition) -> bool {
         match self {
             Cause::Sample { .. } => !condition.is_aggregate(),
@@ -79,18 +81,20 @@ impl Subject<'_> {
         i64::from(interval_of(self.agent, self.module))
     }
 
-    /// The module is unknown because it has no current value, and not because its value could not be evaluated.
+    /// Returns whether the module is unknown because it has no current value, rather than because evaluating
+    /// its value failed.
     fn has_no_value(&self) -> bool {
         self.state.status == Status::Unknown && self.state.known_status != Status::Unknown
     }
 
-    /// The module is unknown because its whole agent has stopped reporting.
+    /// Returns whether the module is unknown because its whole agent has stopped reporting.
     pub(super) fn is_of_silent_agent(&self, now: i64) -> bool {
         let is_silent = self.agent.last_contact + 2 * i64::from(self.agent.interval_s) < now;
         is_silent && self.has_no_value() && !self.module.is_check()
     }
 
-    /// When the value of an asynchronous module stops counting. Its status returns to normal at the same time.
+    /// Returns when the value of an asynchronous module expires. Its status returns to normal at the same
+    /// time.
     pub(super) fn value_expires_at(&self, ctx: &Context<'_>) -> Option<i64> {
         let is_exempt = self.agent.ignore_unknown || self.module.ignore_unknown;
         let expires = self.module.module_type.is_async() && ctx.settings.async_recovery && !is_exempt;
@@ -98,7 +102,8 @@ impl Subject<'_> {
             .then(|| self.state.utimestamp + i64::from(ctx.settings.unknown_interval) * self.interval_s() + 1)
     }
 
-    /// For a module that keeps its status while samples are missing: the time from which each interval counts as a sample.
+    /// For a module that keeps its status while samples are missing, returns the time from which each
+    /// interval counts as a sample.
     pub(super) fn missing_samples_count_from(&self) -> Option<i64> {
         if self.has_no_value() || self.module.module_type == ModuleType::KEEP_ALIVE {
             return Some(self.state.last_status_change);
@@ -109,7 +114,7 @@ impl Subject<'_> {
             .then(|| self.state.utimestamp + self.interval_s())
     }
 
-    /// Estimates the consecutive samples that met a condition while no rule was counting them.
+    /// Estimates how many consecutive samples met a condition while no rule was counting them.
     pub(super) fn estimate_streak(&self, condition: &Condition) -> u32 {
         let state = self.state;
         let held_s = match condition {

@@ -1,4 +1,4 @@
-//! What is stored about one rule on one module, and about acknowledgements.
+//! The stored state of one rule on one module, and of acknowledgements.
 
 use crate::Status;
 use crate::alert::{Counters, Rule};
@@ -13,27 +13,27 @@ pub struct AlertState {
     pub begin: i64,
     /// Firings since `begin`.
     pub firings: u32,
-    /// An operator disabled the rule for this module.
+    /// Whether an operator disabled the rule for this module.
     pub disabled: bool,
-    /// An operator put the rule on standby for this module: it fires, but notifies nobody.
+    /// Whether an operator put the rule on standby for this module: it fires, but sends no notifications.
     pub standby: bool,
-    /// `None` if an earlier release wrote the state.
+    /// Additional state; `None` if an earlier release wrote the row.
     pub detail: Option<AlertDetail>,
 }
 
-/// The part of an alert's state that earlier releases do not have. Stored as JSON (`talert_state.detail`): fields are added,
-/// never changed.
+/// The part of an alert's state that earlier releases do not have. Stored as JSON (`talert_state.detail`):
+/// fields may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AlertDetail {
-    /// Consecutive samples that met the condition, up to the number that the rule requires. Unlike the counters, it also
-    /// counts outside the rule's hours and behind a failed parent.
+    /// Consecutive samples that met the condition, up to the number that the rule requires. Unlike the
+    /// counters, it also advances outside the rule's active hours and while a parent is down.
     pub streak: u32,
-    /// When the condition began to hold, Unix seconds.
+    /// When the condition was first met, in Unix seconds.
     pub began: i64,
     /// Channels that were notified.
     pub recipients: Vec<Recipient>,
-    /// An event already reports that this firing is suppressed.
+    /// Whether an event already records that this firing is suppressed.
     pub suppression_logged: bool,
     /// Whether the alert is one of many with the same cause: an agent that stopped reporting.
     pub silence: SilenceRole,
@@ -45,39 +45,42 @@ pub struct AlertDetail {
 pub struct Recipient {
     /// The channel's id.
     pub channel: u32,
-    /// When its last trigger was queued, Unix seconds. It outlives the problem for the channel's minimum interval.
+    /// When the channel's last trigger was queued, in Unix seconds. Retained after the problem ends, for the
+    /// channel's minimum interval.
     pub notified_at: i64,
-    /// It has not been sent the resolve yet.
+    /// Whether the channel is still owed a resolve.
     pub open: bool,
-    /// It missed a repeat because of its minimum interval, and gets it when that has passed.
+    /// Whether the channel's minimum interval delayed a repeat. The repeat is sent when the interval has
+    /// passed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_postponed: bool,
 }
 
-/// When an agent stops reporting, a rule fires for each of its modules, but only one of these alerts records events.
+/// An alert's role when an agent stops reporting. A rule then fires for each of the agent's modules, but only
+/// one of these alerts records events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SilenceRole {
-    /// The alert is about its module alone.
+    /// The alert concerns only its own module.
     #[default]
     None,
-    /// It records the events for the whole agent.
+    /// This alert records the events for the whole agent.
     Representative,
     /// Another alert of the agent records the events.
     Member,
 }
 
 impl AlertState {
-    /// The rule has fired, and the problem has not ended.
+    /// Returns whether the rule has fired and the problem has not ended.
     pub fn is_open(&self) -> bool {
         self.firings > 0 && (self.counters.matches > 0 || self.counters.fired > 0)
     }
 
-    /// Forgetting this state would change nothing.
+    /// Returns whether this state can be dropped without any effect.
     pub fn is_idle(&self, now: i64) -> bool {
         let has_detail = self.detail.as_ref().is_some_and(|one| one.streak > 0 || !one.recipients.is_empty());
         let is_counting = self.counters.matches > 0 || self.counters.fired > 0;
-        // `begin` must not be given to another problem.
+        // `begin` must not be reused for another problem.
         !(has_detail || is_counting || self.disabled || self.standby) && self.begin < now
     }
 
@@ -86,7 +89,8 @@ impl AlertState {
         self.counters.fired = 0;
     }
 
-    /// Takes the detail out of the state. For the state of an earlier release it is derived from the counters and the rule.
+    /// Removes and returns the detail. For a state written by an earlier release, derives it from the
+    /// counters and the rule.
     pub(super) fn take_detail(&mut self, rule: &Rule) -> AlertDetail {
         if let Some(detail) = self.detail.take() {
             return detail;
@@ -107,21 +111,22 @@ impl AlertState {
 /// An operator's acknowledgement of a module's problem (`tproblem`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledged {
-    /// The module's status at that time. It is normal if the problem is an alert on the module's value.
+    /// The module's status when it was acknowledged. Normal if the problem is an alert on the module's value.
     pub status: Status,
-    /// When it was made, Unix seconds.
+    /// Time of the acknowledgement, in Unix seconds.
     pub at: i64,
     /// When the snooze expires, Unix seconds; 0 = never.
     pub until: i64,
 }
 
 impl Acknowledged {
-    /// Whether it still applies to a module with this status: the problem has neither ended nor become worse.
+    /// Returns whether the acknowledgement still applies to a module with this status: the problem has
+    /// neither ended nor become worse.
     pub fn applies(&self, status: Status, has_alert: bool, now: i64) -> bool {
         let is_same_problem = match (self.status, status) {
             (Status::Normal, status) => status == Status::Normal && has_alert,
             (_, Status::Normal) | (Status::Warning, Status::Critical) => false,
-            // The missing data hid this.
+            // The missing data concealed this status.
             (Status::Unknown | Status::NotInit, Status::Warning | Status::Critical) => false,
             _ => true,
         };

@@ -1,4 +1,4 @@
-//! Reasons for not notifying a problem yet: a rule's hours, downtimes and cascade protection.
+//! Reasons for suppressing a notification: a rule's active hours, downtimes and cascade protection.
 
 use super::{Alerting, Subject};
 use crate::alert::{Above, held_back_by};
@@ -6,23 +6,24 @@ use crate::{AgentId, Context};
 use jiff::tz::TimeZone;
 use std::collections::HashMap;
 
-/// Earlier states of the cascade are remembered for this long.
+/// Seconds for which earlier states of the cascade are retained.
 const HISTORY_S: i64 = 3_600;
-/// The most earlier states that are remembered.
+/// Maximum number of earlier cascade states.
 const MAX_HISTORY: usize = 4;
 
-/// Why a trigger is not sent now. It is sent when the suppression ends, if the condition still holds.
+/// The reason why a trigger is suppressed. It is sent when the suppression ends, if the condition is still
+/// met.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Suppression {
-    /// The time is outside the rule's days and hours.
+    /// The time is outside the rule's active days and hours.
     OutsideHours,
     /// A downtime, with its name.
     Downtime(String),
-    /// An agent above this one has failed.
+    /// An ancestor of this agent has failed.
     Parent {
-        /// Its displayed name.
+        /// The ancestor's display name.
         name: String,
-        /// If it has recovered: when the suppression ends, Unix seconds.
+        /// If the ancestor has recovered: when the suppression ends, in Unix seconds.
         until: Option<i64>,
     },
 }
@@ -30,7 +31,7 @@ pub enum Suppression {
 impl std::fmt::Display for Suppression {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Suppression::OutsideHours => write!(f, "outside the rule's hours"),
+            Suppression::OutsideHours => write!(f, "outside the rule's active hours"),
             Suppression::Downtime(name) if name.is_empty() => write!(f, "a planned downtime"),
             Suppression::Downtime(name) => write!(f, "a planned downtime ({name})"),
             Suppression::Parent { name, .. } => write!(f, "the parent agent '{name}' is down"),
@@ -41,7 +42,7 @@ impl std::fmt::Display for Suppression {
 /// The suppressions that are in effect.
 #[derive(Debug, Default)]
 pub(super) struct Suppressions {
-    /// By the index of the rule.
+    /// Whether each rule is within its active hours, by rule index.
     within_hours: Vec<bool>,
     /// Indexes of the active downtimes.
     downtimes: Vec<usize>,
@@ -51,7 +52,8 @@ pub(super) struct Suppressions {
 }
 
 impl Suppressions {
-    /// Finds the rules that are within their hours and the active downtimes. Returns whether either has changed.
+    /// Recomputes which rules are within their active hours and which downtimes are active. Returns whether
+    /// either has changed.
     pub(super) fn update(&mut self, alerting: &Alerting, ctx: &Context<'_>, zone: &TimeZone) -> bool {
         let local_s = ctx.now + ctx.local_offset_s;
         let within_hours: Vec<bool> = alerting
@@ -82,7 +84,7 @@ impl Suppressions {
         true
     }
 
-    /// What suppresses the rule with this index for a module.
+    /// Returns the suppression, if any, that applies to a module and the rule with this index.
     pub(super) fn find(
         &self,
         alerting: &Alerting,

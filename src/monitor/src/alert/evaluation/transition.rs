@@ -1,4 +1,4 @@
-//! The next state of one rule on one module, and what follows from it.
+//! Computes the next state of one rule on one module, and the resulting notifications.
 
 use super::observation::Verdict;
 use super::{AlertDetail, AlertState, Cause, Recipient, SilenceRole, Subject, Suppression};
@@ -18,9 +18,9 @@ pub(super) struct Inputs<'a> {
     pub(super) exclusion: Option<&'static str>,
     pub(super) suppression: Option<&'a Suppression>,
     pub(super) is_acknowledged: bool,
-    /// The role that the alert takes if its condition begins to hold now.
+    /// The role that the alert takes if its condition is first met now.
     pub(super) silence: SilenceRole,
-    /// Seconds between two triggers of the same alert, by channel.
+    /// Minimum seconds between two triggers of the same alert, by channel.
     pub(super) min_intervals: &'a BTreeMap<u32, u32>,
 }
 
@@ -30,7 +30,7 @@ pub(super) enum Change {
     Fired,
     Suppressed,
     Resolved,
-    /// It ended with its repeat interval, and the rule has no recovery.
+    /// The alert ended with its repeat interval, and the rule has recovery disabled.
     Ceased,
 }
 
@@ -40,16 +40,16 @@ pub(super) struct Transition {
     pub(super) state: AlertState,
     pub(super) detail: AlertDetail,
     pub(super) triggers: Vec<Tell>,
-    /// Channels.
+    /// Ids of the channels that are sent a resolve.
     pub(super) resolves: Vec<u32>,
-    /// What ended the problem, unless the module recovered.
+    /// Why the problem ended, unless the module recovered.
     pub(super) resolution: Option<&'static str>,
     /// The value of the macro `_alert_times_fired_`.
     pub(super) times_fired: u32,
     pub(super) change: Option<Change>,
     /// When the result may change without any other input, Unix seconds.
     pub(super) wake_at: Option<i64>,
-    /// The result may change when the suppression ends.
+    /// Whether the result may change when the suppression ends.
     pub(super) is_waiting: bool,
 }
 
@@ -73,13 +73,14 @@ impl Inputs<'_> {
         self.cause.is_sample_for(self.rule.id, &self.rule.template.condition)
     }
 
-    /// The time that is compared with the repeat interval.
+    /// Returns the time to compare with the repeat interval.
     fn time(&self, ctx: &Context<'_>) -> i64 {
         if matches!(self.cause, Cause::Sample { .. }) { self.subject.state.timestamp } else { ctx.now }
     }
 
-    /// The counters do not move outside the rule's hours or behind a failed parent. In a downtime they do, because they tell
-    /// cascade protection that the agent is down.
+    /// Returns whether the counters are frozen, which is the case outside the rule's active hours and while a
+    /// parent is down. They keep counting during a downtime, because cascade protection uses them to detect
+    /// that the agent is down.
     fn freezes_counters(&self) -> bool {
         matches!(self.suppression, Some(Suppression::OutsideHours | Suppression::Parent { .. }))
     }
@@ -95,7 +96,7 @@ impl Transition {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// The alert ends although the module has not recovered.
+    /// Ends the alert although the module has not recovered.
     fn close(&mut self, inputs: &Inputs<'_>, reason: &'static str) {
         if self.state.is_open() {
             (self.resolution, self.times_fired) = (Some(reason), self.state.counters.fired);
@@ -105,7 +106,8 @@ impl Transition {
         (self.detail.streak, self.detail.suppression_logged) = (0, false);
     }
 
-    /// The condition does not hold. Suppression never delays a resolve: it would leave an incident open and escalating.
+    /// Handles a condition that is not met. Suppression never delays a resolve, because that would leave an
+    /// incident open and escalating.
     fn recover(&mut self, inputs: &Inputs<'_>, ctx: &Context<'_>) {
         (self.detail.streak, self.detail.suppression_logged) = (0, false);
         let limits = &inputs.rule.template.limits;
@@ -141,7 +143,7 @@ impl Transition {
         self.change = (was_notified || is_announced).then_some(Change::Resolved);
     }
 
-    /// The condition holds.
+    /// Handles a condition that is met.
     fn hold(&mut self, inputs: &Inputs<'_>, ctx: &Context<'_>) {
         let Inputs { rule, subject, .. } = *inputs;
         let (limits, condition) = (&rule.template.limits, &rule.template.condition);
@@ -209,7 +211,7 @@ impl Transition {
         self.detail.streak = streak.min(required);
     }
 
-    /// The condition holds while the counters are frozen.
+    /// Handles a condition that is met while the counters are frozen.
     fn wait(&mut self, inputs: &Inputs<'_>) {
         if self.state.is_open() {
             return;
@@ -229,13 +231,14 @@ impl Transition {
         }
     }
 
-    /// Counts a match. Returns when the repeat interval begins if the alert fires for the first time now.
+    /// Counts a match. Returns the start of the repeat interval to use if the alert fires for the first time
+    /// now.
     fn count_match(&mut self, inputs: &Inputs<'_>, ctx: &Context<'_>) -> i64 {
         let template = &inputs.rule.template;
         let (limits, is_sample) = (&template.limits, inputs.is_sample());
         let AlertState { counters, begin, firings, .. } = &mut self.state;
         if counters.matches == 0 && counters.fired == 0 {
-            // Two problems of the same second have different ids, too.
+            // Two problems that begin in the same second must still have different ids.
             (*begin, *firings) = (ctx.now.max(*begin + 1), 0);
             self.detail.recipients.iter_mut().for_each(|one| one.open = false);
         }
@@ -254,7 +257,7 @@ impl Transition {
             return counters.since;
         }
         counters.matches = counters.matches.max(self.detail.streak);
-        // The time in which the alert was suppressed or acknowledged does not shorten the repeat interval.
+        // Time spent suppressed or acknowledged does not shorten the repeat interval.
         if is_over || !is_sample { ctx.now } else { counters.since }
     }
 
@@ -272,8 +275,8 @@ impl Transition {
         }
     }
 
-    /// Sends a firing to its channels. Between firings, sends it to those that missed it: they were added to the rule since,
-    /// or their minimum interval has passed, or the standby has ended.
+    /// Sends a firing to its channels. Between firings, sends it to channels that missed it: those added to
+    /// the rule since, those whose minimum interval has passed, and all of them when standby ends.
     fn notify(&mut self, inputs: &Inputs<'_>, has_fired: bool, ctx: &Context<'_>) {
         if self.state.standby || inputs.is_acknowledged {
             return;
@@ -284,14 +287,15 @@ impl Transition {
             let earlier = index.and_then(|index| self.detail.recipients.get_mut(index));
             let allowed_at = earlier.as_deref().map_or(ctx.now, |one| inputs.next_trigger_at(one));
             if let Some(earlier) = earlier.filter(|one| one.open) {
-                // The first firing of a repeat interval, as after a snooze, is postponed. Further ones are skipped.
+                // The first firing of a repeat interval, such as after a snooze, is postponed. Later firings
+                // are skipped.
                 earlier.is_postponed |= has_fired && self.state.counters.fired == 1;
                 let is_repeat = has_fired && allowed_at <= ctx.now;
                 if !earlier.is_postponed && !is_repeat {
                     continue;
                 }
             }
-            // A sample that does not fire sends nothing: the timer does.
+            // A sample that does not fire sends nothing; the timer sends the trigger instead.
             if allowed_at > ctx.now || (inputs.is_sample() && !has_fired) {
                 self.wake(allowed_at);
                 continue;
