@@ -1,9 +1,11 @@
-//! The database group that the nodes run themselves: who is primary, who may acknowledge, and what each node does next.
+//! Decisions for the database group that the nodes run themselves: which node is the primary, which replicas
+//! may acknowledge commits, and what each node does next.
 //!
-//! PURE, all of it. [`Group`] is what the cluster has agreed on; [`Planner::plan`] takes it with what the supervisors
-//! report and says what to agree on next and what every supervisor is to bring about; [`supervise`] takes such an order
-//! with what the node's server shows and says what to do next. Orders name a state, not a step, so that each is safe to
-//! repeat by the next leader. The simulator runs the same code on servers that behave as MariaDB was measured to.
+//! Everything in this module is pure. [`Group`] is the state agreed in Raft. [`Planner::plan`] combines it
+//! with the supervisors' reports and returns the next entry to propose and a command for each supervisor.
+//! [`supervise`] combines such a command with the status of the node's server and returns the next action.
+//! Commands describe a target state, not a step, so the next leader can safely repeat any of them. The
+//! simulator runs the same code against servers that model the measured behaviour of MariaDB.
 
 mod group;
 mod logs;

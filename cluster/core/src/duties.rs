@@ -1,43 +1,46 @@
-//! What a node can do for shards, as it tells the master: own them, which is to judge, and run their checks.
+//! The capabilities that a node reports to the master: whether it can own shards (evaluate their data) and
+//! run their checks.
 
 use serde::{Deserialize, Serialize};
 
-/// Both duties. Who tells them knows the entries of [`crate::state::roles`], too.
+/// A node's capabilities. Reporting them also shows that the node understands the entries of
+/// [`crate::state::roles`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Duties {
-    /// It was started without a data server: it owns shards only where nobody else can.
+    /// Whether the node was started without a data server. Such a node owns shards only if no other node can.
     pub no_judge: bool,
-    /// Why it cannot own shards now; empty = nothing is wrong.
+    /// The reason why the node cannot own shards now. Empty if it is healthy.
     pub cannot_judge: String,
-    /// Why it cannot run checks now; empty = it can.
+    /// The reason why the node cannot run checks now. Empty if it can.
     pub cannot_probe: String,
-    /// [`elpis_node_api::LEVEL`] of its program.
+    /// The compatibility level of the node's version.
     pub level: u16,
 }
 
-/// Longest reason that is kept, in characters.
+/// The maximum length of a reason, in characters.
 const MAX_WORDS: usize = 200;
 
 impl Duties {
-    /// What a node of an older program tells: whoever owned shards ran their checks, so one reason was for both.
+    /// Converts the report of a node that runs an older version. In those versions a shard's owner always ran
+    /// its checks, so a single reason covered both capabilities.
     #[must_use]
     pub fn of_older(unfit: &str) -> Duties {
         Duties { cannot_judge: unfit.to_owned(), cannot_probe: unfit.to_owned(), ..Duties::default() }
     }
 
-    /// Both in one reason, as masters of an older program read them.
+    /// Returns a single reason for both capabilities, as expected by a master that runs an older version.
     #[must_use]
     pub fn unfit(&self) -> String {
         let reasons = [&self.cannot_judge, &self.cannot_probe];
         match reasons.into_iter().find(|why| !why.is_empty()) {
             Some(why) => why.clone(),
-            None if self.no_judge => "no data-server runs here".to_owned(),
+            None if self.no_judge => "no data-server is running on this node".to_owned(),
             None => String::new(),
         }
     }
 
-    /// With reasons of bounded length.
+    /// Returns a copy with the reasons truncated to the maximum length.
     #[must_use]
     pub fn bounded(&self) -> Duties {
         let short = |why: &str| why.chars().take(MAX_WORDS).collect();
@@ -63,7 +66,7 @@ mod tests {
             (of(false, "", ""), of(false, "a", "b"), of(true, "", "b")),
             ("".into(), "a".into(), "b".into())
         );
-        assert_eq!(of(true, "", ""), "no data-server runs here");
+        assert_eq!(of(true, "", ""), "no data-server is running on this node");
         assert_eq!(Duties::of_older(""), Duties::default());
         assert_eq!(Duties::of_older("disk").unfit(), "disk");
     }

@@ -1,7 +1,8 @@
-//! What the leader decides: who is up, whose lease is over, who owns what, which moves begin, end or are given up.
+//! The leader's decisions: which nodes are up, whose lease has expired, which node owns what, and which shard
+//! moves start, complete or are aborted.
 //!
-//! PURE: [`Leader::renewal`] and [`Leader::tick`] take the time, Raft's view and the replicated state, and return a
-//! grant or one command to propose. The shell keeps at most one such command in flight.
+//! Pure. [`Leader::handle_renewal`] and [`Leader::tick`] take the time, the Raft view and the replicated
+//! state, and return a grant or one command to propose. The caller keeps at most one such command in flight.
 
 mod moves;
 mod roles;
@@ -19,79 +20,82 @@ use moves::BALANCE_PER_S;
 use std::collections::{BTreeMap, BTreeSet};
 use time::ClusterTime;
 
-/// Singleton jobs: what `elpis worker` runs, once in the cluster.
+/// The singleton jobs, which `elpis worker` runs on one node of the cluster.
 pub const JOBS: &[&str] = &["alerts", "backup", "compaction", "events", "heartbeat", "history", "purge"];
-/// A node is unfit for so long before its shards move.
+/// How long a node must be unhealthy before its shards move.
 const UNFIT_MS: i64 = 3_000;
-/// With nothing new it is planned again so often: limits of time run out, too.
+/// The interval at which the leader replans even if nothing has changed, because timeouts can expire too.
 const CALM_MS: i64 = 400;
 
-/// One moment, as a node sees it.
+/// A node's view of the clocks, Raft and the replicated state at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Now<'a> {
     pub boot_ms: i64,
-    /// This machine's wall clock.
+    /// This machine's wall clock, in Unix milliseconds.
     pub unix_ms: i64,
     pub view: &'a RaftView,
     pub state: &'a ClusterState,
 }
 
-/// What the leader remembers of a node in its term.
+/// What the leader has learned about a node during the current term.
 #[derive(Clone, Debug, Default)]
 struct Known {
-    /// Its wall clock against our boot clock.
+    /// The node's wall clock minus the leader's boot clock.
     offset_ms: Option<i64>,
-    /// What it can do, by its last renewal, and since when it cannot own shards or run checks.
+    /// The capabilities from the node's latest renewal, and since when it has been unable to own shards or to
+    /// run checks.
     duties: Duties,
     unfit_since: Option<i64>,
     no_probe_since: Option<i64>,
-    /// Its program knows [`Command::Roles`].
+    /// Whether the node's version supports [`Command::Roles`].
     knows_roles: bool,
-    /// When it last could hold virtual addresses.
+    /// When the node last reported that it can hold virtual IPs.
     kept_addresses: Option<i64>,
-    /// Since when it has had no worker.
+    /// Since when the node has had no worker.
     idle_since: Option<i64>,
     stored: (i64, u64),
-    /// With which profile it runs.
+    /// The timing profile that the node reports.
     shown: Option<Shown>,
 }
 
-/// The leader's memory; empty in every new term.
+/// The leader's in-memory state, which is reset in every new term.
 #[derive(Clone, Debug)]
 pub struct Leader {
     me: NodeId,
-    /// With which Raft runs here.
+    /// The profile that this node's Raft instance runs with.
     patience: Profile,
     timings: LeaseTimings,
     granter: Granter,
     term: u64,
     nodes: BTreeMap<NodeId, Known>,
     loads: BTreeMap<u16, f32>,
-    /// Acknowledged releases: shard -> epoch of the move.
+    /// Acknowledged releases: the epoch of the move, by shard.
     acks: BTreeMap<u16, u64>,
-    /// When each move under way was first seen: shard -> (epoch, time).
+    /// The epoch of each move in progress and the time it was first seen, by shard.
     moves: BTreeMap<u16, (u64, i64)>,
-    /// This node is unfit and does not release its shards: another one has to lead and end its session.
+    /// Whether this node is unhealthy and fails to release its shards. Another node must then become the
+    /// leader and end this node's session.
     must_yield: bool,
     skew_since: Option<i64>,
     balancing: bool,
-    /// Balancing moves that may begin, in thousandths.
+    /// The number of rebalancing moves that may start, in thousandths of a move.
     budget: i64,
     ticked: Option<i64>,
-    /// Applied index and time of the last plan that wanted nothing; `None` = something came since.
+    /// The applied index and time of the last plan that produced no commands, or `None` if new input has
+    /// arrived since.
     calm: Option<(u64, i64)>,
-    /// Kept across terms.
+    /// Cluster time. Kept across terms.
     time: ClusterTime,
-    /// When the last grant that this node took was asked for; kept across terms.
+    /// When this node requested the last grant that it accepted. Kept across terms.
     heard_boot_ms: Option<i64>,
-    /// The step of the profile, and since when this leader knows of it.
+    /// The current step of the timing profile, and when this leader first saw it.
     step: Option<(u64, i64)>,
-    /// Who was told to start anew last, and when.
+    /// The node that was last instructed to restart, and when.
     turn: Option<(NodeId, i64)>,
 }
 
 impl Leader {
-    /// Of this node.
+    /// Creates the leader state for node `me`.
     #[must_use]
     pub fn new(me: NodeId, patience: Profile) -> Leader {
         let timings = LeaseTimings::of(patience);
@@ -118,45 +122,46 @@ impl Leader {
         }
     }
 
-    /// What this node has from the leader's grants while it does not lead: cluster time, on which a new leader goes on,
-    /// and when it asked for the last of them.
+    /// Records what this node learns from grants while it is a follower: the cluster time offset, from which
+    /// it continues if it becomes the leader, and when it requested the latest grant.
     pub fn follow(&mut self, offset_ms: i64, heard_boot_ms: Option<i64>) {
         self.time.follow(offset_ms);
         self.heard_boot_ms = heard_boot_ms;
     }
 
-    /// Cluster time in Unix milliseconds; before it is known, this node's own clock.
+    /// Returns cluster time in Unix milliseconds, or this node's wall clock while cluster time is unknown.
     #[must_use]
     pub fn cluster_now_ms(&self, now: &Now<'_>) -> i64 {
         self.time.at(now.boot_ms).unwrap_or(now.unix_ms)
     }
 
-    /// What was granted, for status.
+    /// Returns the granter, for status reporting.
     #[must_use]
     pub fn granter(&self) -> &Granter {
         &self.granter
     }
 
-    /// Why a node says it cannot own shards; empty = it can.
+    /// Returns the reason a node gave for being unable to own shards, or an empty string if it can own them.
     #[must_use]
     pub fn unfit(&self, node: NodeId) -> &str {
         self.nodes.get(&node).map_or("", |known| known.duties.cannot_judge.as_str())
     }
 
-    /// What a node says that it can do; `None` = it was not heard in this term, or its program is older than that.
+    /// Returns the capabilities that a node reported. Returns `None` if it has not reported in this term, or
+    /// if its version is too old to report capabilities.
     #[must_use]
     pub fn duties(&self, node: NodeId) -> Option<&Duties> {
         self.nodes.get(&node).filter(|known| known.knows_roles).map(|known| &known.duties)
     }
 
-    /// Cluster time and map revision of the node's last stored result.
+    /// Returns the cluster time and map revision of the node's last stored result.
     #[must_use]
     pub fn stored(&self, node: NodeId) -> (i64, u64) {
         self.nodes.get(&node).map_or((0, 0), |known| known.stored)
     }
 
-    /// Whether this leader should give its leadership away: its servers neither work nor release their shards, and
-    /// nobody ends the session of a leader.
+    /// Returns whether this leader should transfer leadership. That is the case when its services neither
+    /// work nor release their shards, because a leader's session cannot be ended while it leads.
     #[must_use]
     pub fn must_yield(&self) -> bool {
         self.must_yield
@@ -172,8 +177,8 @@ impl Leader {
         self.granter.claims(LeaseTimings::of(now.state.profile.claims(self.patience)));
     }
 
-    /// Takes what a node tells and answers with a grant, or with why not. The leader's own renewals come here too:
-    /// what they tell counts, their lease does not.
+    /// Records a node's renewal and returns a grant, or a refusal with the reason. The leader's own renewals
+    /// pass through here too: their contents are recorded, but the resulting lease is not used.
     pub fn renewal(&mut self, from: NodeId, renewal: &Renewal, now: &Now<'_>) -> Grant {
         self.in_term(now);
         let granted = match now.state.nodes.get(&from) {
@@ -185,7 +190,7 @@ impl Leader {
                 let renewed = self.granter.renew(from, renewal, standing, now.view, now.boot_ms);
                 match self.time.at(now.boot_ms) {
                     Some(_) => renewed,
-                    None => Err("the clocks of most voters are not known yet"),
+                    None => Err("the clocks of a majority of voters are not known yet"),
                 }
             }
         };
@@ -215,8 +220,9 @@ impl Leader {
         }
     }
 
-    /// What all programs can read. A member that is away counts as it was heard last: it may come back as old. One that this
-    /// leader has never heard does not count, or every failover would bring the old ways back for a moment.
+    /// Returns the compatibility level that all members support. An offline member counts with the level it
+    /// last reported, because it may return with the same old version. A member that has never reported to
+    /// this leader is ignored, since otherwise every failover would briefly revert to the old formats.
     fn level(&self, now: &Now<'_>) -> u16 {
         let heard = now.state.members().filter_map(|(id, _)| self.nodes.get(&id));
         heard.map(|known| known.duties.level).min().unwrap_or(0)
@@ -231,7 +237,8 @@ impl Leader {
         let duties = renewal.duties.as_ref().map(Duties::bounded);
         known.knows_roles = duties.is_some();
         let duties = duties.unwrap_or_else(|| Duties::of_older(&renewal.unfit).bounded());
-        // What is told of loads and releases is planned with at once; how long a node is unfit, with the clock.
+        // New loads, releases or capabilities trigger a replan immediately. The periodic replan covers how
+        // long a node has been unhealthy.
         if first || !(duties == known.duties && renewal.loads.is_empty() && renewal.released.is_empty()) {
             self.calm = None;
         }
@@ -247,14 +254,14 @@ impl Leader {
             known.kept_addresses = Some(now.boot_ms);
         }
         for (shard, load) in &renewal.loads {
-            // Whoever runs the checks knows.
+            // Only the node that runs a shard's checks knows its load.
             if now.state.prober(*shard) == from && load.is_finite() {
                 self.loads.insert(*shard, load.max(0.0));
             }
         }
         for (shard, epoch) in &renewal.released {
             let Some(held) = now.state.shards.get(usize::from(*shard)) else { continue };
-            // Only its owner may say so, and only for the move that is under way.
+            // Only the owner may acknowledge a release, and only for the move in progress.
             if held.owner == from && held.to.is_some() && held.named == *epoch {
                 self.acks.insert(*shard, *epoch);
             }
@@ -268,7 +275,8 @@ impl Leader {
         self.time.keep(clocks, now.view.voters.len(), now.boot_ms, passed_ms);
     }
 
-    /// The next command to propose, if any. Call it every 50 ms or so, and not while the last one is in flight.
+    /// Returns the next command to propose, if any. Call this about every 50 ms, but not while the previous
+    /// command is in flight.
     pub fn tick(&mut self, now: &Now<'_>) -> Option<Command> {
         self.in_term(now);
         if self.granter.may_grant(now.view, now.boot_ms).is_err() {
@@ -282,7 +290,7 @@ impl Leader {
         let mut commands = self.ups(now);
         commands.extend(self.deaths(now, now_ms));
         commands.extend(self.profile(now));
-        // What these bring about is what is planned on.
+        // Plan against the state that results from these commands.
         let mut next = None;
         if !commands.is_empty() {
             let mut state = now.state.clone();
@@ -344,7 +352,7 @@ impl Leader {
             }
             let unfit = self.unfit(id);
             let reason = match self.granter.silent_ms(id, now.boot_ms) {
-                // It asks, but is given nothing any more.
+                // The node still sends renewals, but no longer receives grants.
                 Some(ms) if ms < self.timings.lease_ms && self.granter.is_ending(id, node.session) => {
                     format!("it did not release its shards: {unfit}")
                 }
@@ -358,14 +366,14 @@ impl Leader {
         over
     }
 
-    /// A line of the failover timeline for each death among the commands.
+    /// Adds a failover timeline entry for each lease expiry in `commands`.
     fn timeline(&self, commands: &mut Vec<Command>, now: &Now<'_>) {
         let lines: Vec<Command> = commands
             .iter()
             .filter_map(|command| {
                 let Command::LeaseOver { node, at_ms, reason, .. } = command else { return None };
                 let since = self.granter.silent_ms(*node, now.boot_ms);
-                // The leader before was last heard as the one that granted.
+                // The last contact with the previous leader was the last grant it issued to this node.
                 let heard = self.heard_boot_ms.filter(|_| now.view.predecessor == Some(*node));
                 let begin = heard.or(now.view.elected_at_boot_ms).unwrap_or(now.boot_ms);
                 Some(Command::FailoverSeen(Failover {
@@ -382,7 +390,7 @@ impl Leader {
         commands.extend(lines);
     }
 
-    /// Nodes whose lease still runs by this leader's grants.
+    /// Returns the nodes whose lease is still valid according to this leader's grants.
     #[must_use]
     pub fn holders(&self, now: &Now<'_>) -> BTreeSet<NodeId> {
         let mut holders: BTreeSet<NodeId> = now

@@ -1,10 +1,11 @@
-//! Lease arithmetic: until when a node may act, and when the leader may say that it may not any more.
+//! Lease arithmetic: until when a node may act, and when the leader may declare its lease expired.
 //!
-//! PURE: every time is a `CLOCK_BOOTTIME` millisecond of the machine that reads it; nothing here has a clock. The two
-//! sides never compare their clocks, only durations: the holder counts from the moment it *sent* a renewal, the leader
-//! from the moment it *answered*, and [`drift_ms`] covers what their clocks' rates may differ in between. So the
-//! holder's deadline always passes first. How long a lease is, is the *claim*; how long is waited for its end, is the
-//! *patience*: two profiles, see [`crate::profile`].
+//! Pure. Every time is in `CLOCK_BOOTTIME` milliseconds of the machine that reads it, and this module reads
+//! no clock itself. The two sides never compare clocks, only durations: the holder counts from the moment it
+//! *sent* a renewal, the leader from the moment it *responded*, and [`drift_ms`] covers the difference in
+//! clock rates in between. The holder's deadline therefore always passes first. The length of a lease is the
+//! *lease validity*, and the time that others wait for it to end is the *election delay*. Each is given by a
+//! profile; see [`crate::profile`].
 
 use crate::duties::Duties;
 use crate::planted;
@@ -14,28 +15,29 @@ use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Version of [`Renewal`] and [`Grant`].
+/// The protocol version of [`Renewal`] and [`Grant`].
 pub const VERSION: u16 = 1;
 
-/// What a lease of `lease_ms` needs as a margin: 500 ppm of clock rates and 50 ms of rounding and scheduling.
+/// Returns the safety margin for a lease of `lease_ms`: 500 ppm for clock rate differences, plus 50 ms for
+/// rounding and scheduling.
 #[must_use]
 pub const fn drift_ms(lease_ms: i64) -> i64 {
     lease_ms / 2000 + 50
 }
 
-/// Durations of leases, in milliseconds.
+/// Lease durations, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimings {
-    /// What a grant is worth.
+    /// How long a grant is valid.
     pub lease_ms: i64,
-    /// Longest election time-out of the Raft group.
+    /// The longest election timeout of the Raft group.
     pub election_max_ms: i64,
-    /// Pace of renewals.
+    /// The interval between renewals.
     pub renew_ms: i64,
 }
 
 impl LeaseTimings {
-    /// Those of a profile.
+    /// Returns the timings of a profile.
     #[must_use]
     pub fn of(profile: Profile) -> LeaseTimings {
         let lease_ms = match profile {
@@ -47,74 +49,77 @@ impl LeaseTimings {
         LeaseTimings { lease_ms, election_max_ms, renew_ms: 200 }
     }
 
-    /// How long after its answer a grant is surely over.
+    /// Returns the time after the leader's response at which a grant has certainly expired.
     #[must_use]
     pub const fn expired_after_ms(&self) -> i64 {
         self.lease_ms + drift_ms(self.lease_ms)
     }
 
-    /// How long after the election of its successor a leader's own lease is surely over.
+    /// Returns the time after its successor's election at which a leader's own lease has certainly expired.
     #[must_use]
     pub const fn predecessor_after_ms(&self) -> i64 {
         self.election_max_ms + drift_ms(self.election_max_ms)
     }
 
-    /// How long a quorum's acknowledgement lets its leader act.
+    /// Returns how long a leader may act after a quorum acknowledged it.
     #[must_use]
     pub const fn quorum_ms(&self) -> i64 {
         self.election_max_ms - drift_ms(self.election_max_ms)
     }
 }
 
-/// What a node asks the leader every [`LeaseTimings::renew_ms`].
+/// The request that a node sends to the leader every [`LeaseTimings::renew_ms`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Renewal {
     pub version: u16,
-    /// Session of the node by its own state.
+    /// The node's session according to its own applied state.
     pub session: u64,
     /// Index of the last entry that the node has applied.
     pub applied_index: u64,
-    /// Its wall clock, Unix milliseconds.
+    /// The node's wall clock, in Unix milliseconds.
     pub unix_ms: i64,
-    /// Why no shard should be there, for a master of an older program; empty = fit.
+    /// The reason why the node should own no shards, for a master that runs an older version. Empty if the
+    /// node is healthy.
     pub unfit: String,
-    /// Moves that its servers have all acknowledged: (shard, epoch of the move).
+    /// The moves that all of the node's services have acknowledged, as (shard, epoch of the move).
     pub released: Vec<(u16, u64)>,
-    /// Checks a second by shard, where its servers told something new.
+    /// Checks per second by shard, for the shards whose load the services have newly reported.
     pub loads: Vec<(u16, f32)>,
-    /// Cluster time of its last stored result and the map revision it was stored under.
+    /// The cluster time of the node's last stored result, and the map revision it was stored under.
     pub stored_ms: i64,
     pub stored_revision: u64,
-    /// Virtual addresses can be held there.
+    /// Whether the node can hold virtual IPs.
     #[serde(default)]
     pub keeps_addresses: bool,
-    /// No worker runs there. A program that knows of no workers says nothing: its data server runs the jobs.
+    /// Whether the node has no running worker. Versions that predate workers omit this field, because their
+    /// data server runs the jobs.
     #[serde(default)]
     pub lacks_worker: bool,
-    /// With which profile it runs; `None` = its program knows of none.
+    /// The profile that the node runs with, or `None` if its version predates profiles.
     #[serde(default)]
     pub shown: Option<Shown>,
-    /// What it can do; `None` = its program knows only `unfit`.
+    /// The node's capabilities, or `None` if its version only reports `unhealthy_reason`.
     #[serde(default)]
     pub duties: Option<Duties>,
 }
 
-/// The leader's answer: act until `lease_ms` after you asked.
+/// The leader's response to a renewal. The node may act until `lease_ms` after it sent the renewal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     pub version: u16,
     pub term: u64,
-    /// Who grants: with the term it says which leader, for a term may have two (the later one has the higher id).
+    /// The granting node. The term alone does not identify a leader, because a term may have two; the later
+    /// one has the higher ID.
     #[serde(default)]
     pub leader: NodeId,
-    /// The session it is for.
+    /// The session that the grant is for.
     pub session: u64,
-    /// 0 = no lease, the reason in `refused`.
+    /// How long the lease is valid. If 0, no lease was granted and `refused` holds the reason.
     pub lease_ms: i64,
-    /// Cluster time in Unix milliseconds at the answer.
+    /// Cluster time at the moment of the response, in Unix milliseconds.
     pub cluster_now_ms: i64,
     pub refused: String,
-    /// The lowest [`elpis_node_api::LEVEL`] of the members that this leader has heard.
+    /// The lowest compatibility level among the members that have reported to this leader.
     #[serde(default)]
     pub level: u16,
 }
@@ -123,34 +128,35 @@ pub struct Grant {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Held {
     pub session: u64,
-    /// 0 = none.
+    /// The deadline of the lease, or 0 if there is no lease.
     pub until_boot_ms: i64,
 }
 
-/// The side that acts.
+/// The holder's side of the lease protocol.
 #[derive(Clone, Debug)]
 pub struct Holder {
     claim: LeaseTimings,
-    /// Newest leader heard of: (term, node).
+    /// The newest known leader, as (term, node).
     leader: (u64, NodeId),
     held: Held,
     heard_boot_ms: Option<i64>,
 }
 
 impl Holder {
-    /// Without a lease.
+    /// Creates a holder without a lease.
     #[must_use]
     pub fn new(claim: LeaseTimings) -> Holder {
         Holder { claim, leader: (0, 0), held: Held::default(), heard_boot_ms: None }
     }
 
-    /// By what its own lease counts from now on, while this node leads.
+    /// Sets the lease validity that applies from now on to this node's own lease while it is the leader.
     pub fn claims(&mut self, claim: LeaseTimings) {
         self.claim = claim;
     }
 
-    /// Takes a grant that answers a renewal sent at `sent_boot_ms`. False = not taken: of an older term, or while this
-    /// node leads (then only its quorum counts).
+    /// Accepts the grant for a renewal sent at `sent_boot_ms`. Returns `false` if the grant is ignored
+    /// because it carries no lease, comes from an older leader, or this node is the leader (in which case
+    /// only its quorum counts).
     pub fn granted(&mut self, sent_boot_ms: i64, grant: &Grant, view: &RaftView) -> bool {
         let leader = (grant.term, grant.leader);
         let newest = self.leader.max((view.term, view.leader.unwrap_or(0)));
@@ -159,7 +165,7 @@ impl Holder {
         }
         self.heard_boot_ms = self.heard_boot_ms.max(Some(sent_boot_ms));
         let until = sent_boot_ms.saturating_add(grant.lease_ms - drift_ms(grant.lease_ms));
-        // Answers may overtake each other: within a term and session the later deadline stands.
+        // Responses may arrive out of order. Within one term and session, the later deadline wins.
         if leader == self.leader && grant.session == self.held.session && until < self.held.until_boot_ms {
             return true;
         }
@@ -168,16 +174,17 @@ impl Holder {
         true
     }
 
-    /// When the newest grant that it took was asked for: the last sign of life of its leader.
+    /// Returns when the newest accepted grant was requested, which is the last contact with the leader.
     #[must_use]
     pub fn heard_boot_ms(&self) -> Option<i64> {
         self.heard_boot_ms
     }
 
-    /// The lease now. `session` is the node's session by its own applied state, `None` when it is not live there.
+    /// Returns the current lease. `session` is the node's session according to its own applied state, or
+    /// `None` if the node is not live in that state.
     ///
-    /// While this node leads, its lease is what its quorum acknowledged, *instead of* what an earlier leader granted:
-    /// a successor waits only for the former.
+    /// While this node is the leader, its lease is based on its quorum's acknowledgement *instead of* an
+    /// earlier leader's grant, because a successor waits only for the former to expire.
     pub fn lease(&mut self, view: &RaftView, session: Option<u64>) -> Held {
         if view.failed.is_some() {
             self.held = Held::default();
@@ -195,35 +202,37 @@ impl Holder {
     }
 }
 
-/// What the leader knows of another node, in its own clock.
+/// The leader's record of another node, with times from the leader's clock.
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
-    /// Its last renewal of this term, granted or not.
+    /// When the node's last renewal in this term arrived, whether or not it was granted.
     seen: Option<i64>,
-    /// When the last grant of this term was answered.
+    /// When the last grant in this term was issued.
     granted: Option<i64>,
-    /// Session in which it is live, and since when this leader knows.
+    /// The session in which the node is live, and when this leader first saw that.
     up: Option<(u64, i64)>,
-    /// It came up while this leader led.
+    /// Whether the node came up under this leader.
     new: bool,
 }
 
-/// The side that grants, in one term of one leader.
+/// The granting side of the lease protocol, for one term of one leader.
 #[derive(Clone, Debug)]
 pub struct Granter {
-    /// What it grants.
+    /// The timings of the leases that this leader grants.
     claim: LeaseTimings,
-    /// How long it waits for the end of what anybody may have granted.
+    /// The timings that determine how long this leader waits for a lease to expire, whichever leader granted
+    /// it.
     patience: LeaseTimings,
     term: u64,
     peers: BTreeMap<NodeId, Peer>,
-    /// Sessions whose end this leader has proposed: nothing is granted in them again, applied or not.
+    /// The sessions that this leader has proposed to end. They get no further grants, whether or not the
+    /// entry has been applied.
     ending: BTreeSet<(NodeId, u64)>,
-    /// Whoever was live when the leader was elected is known.
+    /// Whether all nodes that were live when this leader was elected have been registered.
     looked: bool,
 }
 
-/// A node as [`Granter`] has to know it.
+/// The part of a node's replicated state that [`LeaseGranter`] needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
     pub live: bool,
@@ -232,7 +241,7 @@ pub struct Standing {
 }
 
 impl Granter {
-    /// Knows nothing.
+    /// Creates a granter that knows no nodes yet.
     #[must_use]
     pub fn new(patience: LeaseTimings) -> Granter {
         Granter {
@@ -245,49 +254,51 @@ impl Granter {
         }
     }
 
-    /// What it grants from now on; never more than it would wait for.
+    /// Sets the validity of future grants. It must never exceed the time that this granter waits for a lease
+    /// to expire.
     pub fn claims(&mut self, claim: LeaseTimings) {
         self.claim = claim;
     }
 
-    /// What a grant is worth.
+    /// Returns how long a grant is valid.
     #[must_use]
     pub fn lease_ms(&self) -> i64 {
         self.claim.lease_ms
     }
 
-    /// Forgets what was of another term.
+    /// Discards all records if `term` differs from the current term.
     pub fn in_term(&mut self, term: u64) {
         if self.term != term {
             *self = Granter { term, claim: self.claim, ..Granter::new(self.patience) };
         }
     }
 
-    /// Whether the leader may grant at `now`, and if not, why.
+    /// Checks whether the leader may grant leases at `now`.
     ///
     /// # Errors
-    /// When it does not lead, has not applied the first entry of its term, gives its leadership away, or its quorum
-    /// has been silent for too long.
+    /// If this node is not the leader, has not applied the first entry of its term, is transferring
+    /// leadership, or has had no acknowledgement from a quorum for too long.
     pub fn may_grant(&self, view: &RaftView, now: i64) -> Result<(), &'static str> {
         if !view.is_leader {
-            return Err("this node does not lead");
+            return Err("this node is not the leader");
         }
         if !view.first_entry_applied {
             return Err("the new leader has not applied the first entry of its term yet");
         }
         if view.transferring && !planted::on("grant-in-transfer-term") {
-            return Err("the leader gives its leadership away");
+            return Err("the leader is transferring leadership");
         }
         match view.last_quorum_acked_boot_ms {
             Some(acked) if now < acked + self.claim.quorum_ms() => Ok(()),
-            _ => Err("the leader has not heard of a majority"),
+            _ => Err("the leader has no recent acknowledgement from a quorum"),
         }
     }
 
-    /// Answers a renewal of `node` at `now`.
+    /// Handles a renewal from `node` at `now`.
     ///
     /// # Errors
-    /// Why nothing is granted.
+    /// If the leader may not grant leases, the node is not live, its session is ending, or it has not applied
+    /// its current session or caught up with the log.
     pub fn renew(
         &mut self,
         node: NodeId,
@@ -301,7 +312,7 @@ impl Granter {
         let peer = self.peers.entry(node).or_default();
         peer.seen = Some(now);
         if !standing.live {
-            return Err("the node is not declared up yet");
+            return Err("the node has not been declared up yet");
         }
         if self.ending.contains(&(node, standing.session)) {
             return Err("the node's session is being ended");
@@ -316,20 +327,21 @@ impl Granter {
         Ok(())
     }
 
-    /// Milliseconds since the node's last renewal in this term.
+    /// Returns the milliseconds since the node's last renewal in this term.
     #[must_use]
     pub fn silent_ms(&self, node: NodeId, now: i64) -> Option<i64> {
         self.peers.get(&node).and_then(|peer| peer.seen).map(|seen| now - seen)
     }
 
-    /// Milliseconds of lease that the node has left at most, by this leader's grants.
+    /// Returns an upper bound on the node's remaining lease in milliseconds, based on this leader's grants.
     #[must_use]
     pub fn left_ms(&self, node: NodeId, now: i64) -> Option<i64> {
         let granted = self.peers.get(&node).and_then(|peer| peer.granted)?;
         Some((granted + self.claim.lease_ms - now).max(0))
     }
 
-    /// Whether a lease of this node cannot be running any more, and it does not ask for one: its session may end.
+    /// Returns whether the node's session may be ended: no lease of the node can still be valid, and it is
+    /// not requesting one.
     #[must_use]
     pub fn over(&self, node: NodeId, view: &RaftView, now: i64) -> bool {
         let Some(elected) = view.elected_at_boot_ms.filter(|_| self.term == view.term) else {
@@ -355,17 +367,20 @@ impl Granter {
             Some(granted) => now > granted + self.patience.expired_after_ms(),
             None => now > elected + wait,
         };
-        // Who came up under this leader has the time of a lease to ask for its first: on a machine that does much else a
-        // question takes longer than two renewals should. Who was live before the election had that time.
+        // A node that came up under this leader gets one lease duration to request its first grant, because
+        // on a busy machine a request can take longer than two renewal intervals. A node that was live before
+        // the election has already had that time.
         let young = peer.new && now <= up + self.patience.expired_after_ms();
         let refused = peer.up.is_some_and(|(session, _)| self.ending.contains(&(node, session)));
-        // A node that asks but cannot be granted one is catching up; for how long is bounded as well.
+        // A node that sends renewals but cannot be granted a lease is catching up. The time allowed for that
+        // is limited too.
         over && (refused
             || (since_seen > missing && !young)
             || now > peer.granted.unwrap_or(elected).max(up) + 4 * self.patience.expired_after_ms())
     }
 
-    /// The node is live in this session: its time to ask for a first grant counts from when this is first known.
+    /// Records that the node is live in this session. Its time to request a first grant starts at the first
+    /// such call.
     pub fn live(&mut self, node: NodeId, session: u64, now: i64) {
         let peer = self.peers.entry(node).or_default();
         if peer.up.is_none_or(|(known, _)| known != session) {
@@ -373,17 +388,18 @@ impl Granter {
         }
     }
 
-    /// Every node that is live has been named by [`live`](Granter::live): others come up under this leader.
+    /// Records that every live node has been passed to [`mark_live`](LeaseGranter::mark_live). Any node
+    /// registered later came up under this leader.
     pub fn looked(&mut self) {
         self.looked = true;
     }
 
-    /// From here on nothing is granted to this session of the node.
+    /// Stops all further grants to this session of the node.
     pub fn ending(&mut self, node: NodeId, session: u64) {
         self.ending.insert((node, session));
     }
 
-    /// Whether that was said of this session.
+    /// Returns whether this session has been marked as ending.
     #[must_use]
     pub fn is_ending(&self, node: NodeId, session: u64) -> bool {
         self.ending.contains(&(node, session))

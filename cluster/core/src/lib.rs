@@ -1,5 +1,6 @@
-//! What the cluster decides, without clock, I/O or hashing order: its state, leases, who owns which shard, where the
-//! database's primary stands, which node is updated next. `elpis-cluster` carries it out; the simulator runs both.
+//! The cluster's decision logic, free of clocks, I/O and hash ordering: the replicated state, leases, shard
+//! ownership, the location of the primary database, and the order of updates. `elpis-cluster` carries out
+//! these decisions, and the simulator runs both crates.
 
 pub mod database;
 pub mod duties;

@@ -1,7 +1,9 @@
-//! Who should own which shard, and who runs its checks: sticky, least-loaded, with bounds.
+//! Shard placement: which node should own each shard, and which runs its checks. Placement is sticky, prefers
+//! the least-loaded node, and limits the number of moves.
 //!
-//! PURE: a plan is computed from the replicated state and what the leader knows of loads and fitness; it is a *diff*,
-//! so a plan made on an older state does no harm (every entry is checked again when it is applied).
+//! Pure. A plan is computed from the replicated state and the leader's information about load and health. It
+//! is a *diff*, and every entry is checked again when it is applied, so a plan based on an older state is
+//! harmless.
 
 mod probers;
 
@@ -11,27 +13,29 @@ use crate::state::{ClusterState, Command, NodeState, Shard};
 use elpis_node_api::{ADDRESS_JOB, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Load of a shard without checks: so that empty shards are spread by count.
+/// The base load of a shard, so that shards without checks are spread evenly by count.
 const BASE: f32 = 0.01;
-/// Balanced: the fullest node has at most this share of the mean.
+/// The cluster is balanced when no node's load exceeds the mean by more than this factor.
 const CALM: f32 = 1.05;
 
-/// What the leader knows beside the replicated state.
+/// The information that the leader has in addition to the replicated state.
 #[derive(Clone, Debug, Default)]
 pub struct Knowledge {
-    /// Cluster time, Unix milliseconds (hold-down counts with it).
+    /// Cluster time in Unix milliseconds, used for hold-down.
     pub now_ms: i64,
-    /// Checks a second by shard.
+    /// Checks per second, by shard.
     pub loads: BTreeMap<u16, f32>,
-    /// Nodes that said for long enough that they cannot work.
+    /// The nodes that have reported for long enough that they cannot work.
     pub unfit: BTreeSet<NodeId>,
-    /// Nodes without a data server, by order or by their start: they own shards only where all others are like them.
+    /// The nodes without a data server, because the role is disabled or they were started without one. They
+    /// own shards only if no live node has a data server.
     pub no_judge: BTreeSet<NodeId>,
-    /// Who can run checks; `None` = owners alone do, for some member's program knows nothing else.
+    /// Which nodes can run checks. `None` if only owners run checks, because some member's version supports
+    /// nothing else.
     pub probing: Option<Probing>,
-    /// Nodes that can hold virtual addresses.
+    /// The nodes that can hold virtual IPs.
     pub keepers: BTreeSet<NodeId>,
-    /// Nodes that said for long enough that they have no worker.
+    /// The nodes that have reported for long enough that they have no worker.
     pub idle: BTreeSet<NodeId>,
 }
 
@@ -40,13 +44,14 @@ impl Knowledge {
         BASE + self.loads.get(&shard).copied().unwrap_or(0.0).max(0.0)
     }
 
-    /// Nodes that may get shards, best class first available: fit and welcome; at least not draining; at least live.
+    /// Returns the nodes that may receive shards, from the best tier that is not empty: healthy and neither
+    /// draining nor in hold-down; otherwise not draining; otherwise live.
     fn targets(&self, state: &ClusterState) -> Vec<NodeId> {
         let misplaced = self.misplaced(state);
         self.welcome(state, |id| !misplaced.contains(&id))
     }
 
-    /// The best class of those that may.
+    /// Returns the best non-empty tier of the nodes that `is_allowed` accepts.
     fn welcome(&self, state: &ClusterState, may: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let class = |test: &dyn Fn(NodeId, &crate::state::Node) -> bool| -> Vec<NodeId> {
             let live = state.members().filter(|(id, node)| node.live() && may(*id));
@@ -61,13 +66,13 @@ impl Knowledge {
         if staying.is_empty() { class(&|_, _| true) } else { staying }
     }
 
-    /// Nodes without a data server, while another one lives that has one.
+    /// Returns the nodes without a data server, provided that some live node has one.
     fn misplaced(&self, state: &ClusterState) -> BTreeSet<NodeId> {
         let live = state.live_nodes();
         if live.is_subset(&self.no_judge) { BTreeSet::new() } else { self.no_judge.clone() }
     }
 
-    /// Load of each node by the shards it owns or will own.
+    /// Returns each node's load, from the shards that it owns or is about to own.
     fn node_loads(&self, state: &ClusterState, nodes: &[NodeId]) -> BTreeMap<NodeId, f32> {
         let mut loads = vec![0.0; nodes.len()];
         for (shard, number) in state.shards.iter().zip(0u16..) {
@@ -79,8 +84,8 @@ impl Knowledge {
         nodes.iter().copied().zip(loads).collect()
     }
 
-    /// How uneven it is: load of the fullest target by the mean of all targets, and whether one has less than half of
-    /// the mean (a node that just came).
+    /// Returns the highest load among the target nodes divided by their mean load, and whether any target has
+    /// less than half the mean, as a node that just joined does.
     #[must_use]
     pub fn skew(&self, state: &ClusterState) -> (f32, bool) {
         let targets = self.targets(state);
@@ -96,7 +101,7 @@ impl Knowledge {
         (most / mean, least < mean / 2.0)
     }
 
-    /// Owners for the shards that have none that lives.
+    /// Returns new owners for the shards that have no live owner.
     #[must_use]
     pub fn orphans(&self, state: &ClusterState) -> Vec<(u16, NodeId)> {
         let live: Vec<NodeId> =
@@ -115,7 +120,8 @@ impl Knowledge {
         orphans.into_iter().filter_map(|shard| Some((shard, self.take(shard, &mut loads)?))).collect()
     }
 
-    /// Gives the shard to the emptiest node, ties by a hash so that every leader decides alike.
+    /// Assigns the shard to the least-loaded node. Ties are broken by a hash, so that every leader decides
+    /// the same way.
     fn take(&self, shard: u16, loads: &mut BTreeMap<NodeId, f32>) -> Option<NodeId> {
         let (node, load) = loads
             .iter_mut()
@@ -124,7 +130,7 @@ impl Knowledge {
         Some(*node)
     }
 
-    /// Moves away from nodes that drain or cannot work, at most `budget`.
+    /// Returns up to `budget` moves away from nodes that are draining or cannot work.
     #[must_use]
     pub fn leaving(&self, state: &ClusterState, budget: usize) -> Vec<(u16, NodeId)> {
         let misplaced = self.misplaced(state);
@@ -151,8 +157,9 @@ impl Knowledge {
         shards.into_iter().filter_map(|shard| Some((shard, self.take(shard, &mut loads)?))).collect()
     }
 
-    /// Moves that even the load out, at most `budget`: the shard that fits the gap best, from the fullest node to the
-    /// emptiest, until nobody is more than 5 % above the mean or no move helps.
+    /// Returns up to `budget` moves that balance the load. Each takes the shard that best fits the gap from
+    /// the most-loaded to the least-loaded node, until no node is more than 5% above the mean or no move
+    /// helps.
     #[must_use]
     pub fn balance(&self, state: &ClusterState, budget: usize) -> Vec<(u16, NodeId)> {
         let targets = self.targets(state);
@@ -166,20 +173,21 @@ impl Knowledge {
         even(loads, shards, budget)
     }
 
-    /// Jobs whose node is gone, draining, unfit or without a worker, with the node that should run them.
+    /// Returns commands that reassign the jobs whose node is down, draining, unhealthy or without a worker.
     #[must_use]
     pub fn jobs(&self, state: &ClusterState, names: &[String]) -> Vec<Command> {
         let all = self.targets(state);
-        // An address needs no data server: the Tentacle server hands files on to the owners.
+        // A virtual IP needs no data server, because the Tentacle server forwards reports to the shard
+        // owners.
         let keepers = self.welcome(state, |_| true).into_iter().filter(|id| self.keepers.contains(id));
         let keepers: Vec<NodeId> = keepers.collect();
         let workers: Vec<NodeId> = all.iter().copied().filter(|id| !self.idle.contains(id)).collect();
-        // Where no worker runs at all, jobs stay with nodes that could have one.
+        // If no worker runs anywhere, jobs stay on nodes that could run one.
         let workers = if workers.is_empty() { &all } else { &workers };
         names
             .iter()
             .filter_map(|name| {
-                // Where nobody can hold an address it stays where it is.
+                // If no node can hold a virtual IP, it stays where it is.
                 let targets = if name.starts_with(ADDRESS_JOB) { &keepers } else { workers };
                 if state.jobs.get(name).is_some_and(|job| targets.contains(&job.node)) {
                     return None;
@@ -191,7 +199,8 @@ impl Knowledge {
     }
 }
 
-/// Moves that even `loads` out, of these shards with their weights by node; at most `budget`.
+/// Returns up to `budget` moves that balance `loads`. `shards` lists the movable shards of each node with
+/// their weights.
 fn even(
     mut loads: BTreeMap<NodeId, f32>,
     mut shards: BTreeMap<NodeId, Vec<(u16, f32)>>,
@@ -200,7 +209,7 @@ fn even(
     #[allow(clippy::cast_precision_loss)] // at most 64 nodes
     let mean = loads.values().sum::<f32>() / loads.len().max(1) as f32;
     for list in shards.values_mut() {
-        // The largest last: that one is taken away most often.
+        // Sort the largest shard last, because it is removed most often.
         list.sort_by(|a, b| a.1.total_cmp(&b.1).then(b.0.cmp(&a.0)));
     }
     let mut moves = Vec::new();
@@ -215,7 +224,8 @@ fn even(
             break;
         }
         let Some(list) = shards.get_mut(&full) else { break };
-        // The largest that fits half the gap, or the smallest above that, which turns the two round.
+        // Pick the largest shard that fits in half the gap, or the smallest one above that, which reverses
+        // the order of the two nodes.
         let gap = most - least;
         let fitting = list.partition_point(|(_, weight)| *weight <= gap / 2.0);
         let fits = fitting.checked_sub(1);
@@ -235,15 +245,16 @@ fn job_count(state: &ClusterState, node: NodeId) -> usize {
     state.jobs.values().filter(|job| job.node == node).count()
 }
 
-/// Where a node is in a short list. Asked for every shard twenty times a second, so it looks at all of the list and
-/// branches at none of it: a search by comparison is a wrong guess of the processor for most shards.
+/// Returns the index of `node` in a short list. This runs for every shard twenty times per second, so it
+/// scans the whole list without branching: a search with an early exit would cause a branch misprediction for
+/// most shards.
 fn place(nodes: &[NodeId], node: NodeId) -> Option<usize> {
     let at =
         nodes.iter().enumerate().fold(usize::MAX, |found, (at, one)| if *one == node { at } else { found });
     (at != usize::MAX).then_some(at)
 }
 
-/// A hash without randomness (rendezvous).
+/// Returns a deterministic hash, for rendezvous hashing.
 fn mix(shard: u16, node: NodeId) -> u64 {
     let mut x = (u64::from(shard) << 32) ^ node.wrapping_mul(0x9E37_79B9_7F4A_7C15);
     x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -251,7 +262,7 @@ fn mix(shard: u16, node: NodeId) -> u64 {
     x ^ (x >> 31)
 }
 
-/// Whether the node waits to be declared up.
+/// Returns whether the node is waiting to be declared up.
 #[must_use]
 pub fn waits(state: &ClusterState, node: NodeId) -> bool {
     state.nodes.get(&node).is_some_and(|node| matches!(node.state, NodeState::Joining | NodeState::Down))

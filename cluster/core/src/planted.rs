@@ -1,7 +1,7 @@
-//! Planted bugs, by which the simulator is judged: it must catch each (`make mutants`).
-//! In a build without the feature `planted-bugs` none exists.
+//! Deliberate bugs for mutation testing of the simulator, which must catch every one (`make mutants`). They
+//! exist only in builds with the `planted-bugs` feature.
 
-/// Names of the planted bugs.
+/// The names of the mutants for Raft, leases and shards.
 pub const NAMES: [&str; 12] = [
     "session-not-raised",
     "no-lease-wait",
@@ -17,7 +17,7 @@ pub const NAMES: [&str; 12] = [
     "impatient-at-once",
 ];
 
-/// Those of the database group.
+/// The names of the mutants for the database group.
 pub const DATABASE: [&str; 6] = [
     "stop-slave-before-promotion",
     "promotion-without-a-member",
@@ -27,7 +27,7 @@ pub const DATABASE: [&str; 6] = [
     "hanging-primary-stays",
 ];
 
-/// Whether the bug of this name is switched on (by `ELPIS_PLANTED_BUG`).
+/// Returns whether `ELPIS_PLANTED_BUG` enables the named mutant.
 #[cfg(feature = "planted-bugs")]
 #[must_use]
 pub fn on(name: &str) -> bool {
@@ -36,7 +36,7 @@ pub fn on(name: &str) -> bool {
     CHOSEN.get_or_init(|| std::env::var("ELPIS_PLANTED_BUG").unwrap_or_default()) == name
 }
 
-/// Never, in this build.
+/// Returns `false`, because this build has no mutants.
 #[cfg(not(feature = "planted-bugs"))]
 #[must_use]
 pub const fn on(_name: &str) -> bool {

@@ -1,33 +1,40 @@
-//! The timing profile: election and lease timings that a whole cluster has agreed on, and how it changes while it works.
+//! The timing profile: the election and lease timings that the whole cluster has agreed on, and how they
+//! change while the cluster is running.
 //!
-//! PURE. A node has two of the three profiles at a time, and the safety of leases rests on one rule between them:
+//! Pure. At any time a node uses a profile for each of two quantities, and lease safety rests on one rule
+//! between them:
 //!
-//! * its **patience**, with which its Raft was started: for `election_max` it elects nobody in the place of a leader that
-//!   it heard, and as a new leader it waits for lease and `election_max` of this profile before it declares anybody dead;
-//! * the **claim**, by which leases count: what a grant is worth, and for how long the acknowledgement of a quorum lets a
-//!   leader act. A leader takes it from the replicated state, and never one longer than its own patience.
+//! * The **election delay** is the profile that the node's Raft instance was started with. After contact with
+//!   a leader, the node votes for no replacement for this profile's `election_max`. As a new leader, it waits
+//!   for this profile's lease duration and `election_max` before it declares any node dead.
+//! * The **lease validity** is the profile that leases are measured by: how long a grant is valid, and how
+//!   long a quorum's acknowledgement lets a leader act. A leader takes it from the replicated state, and
+//!   never uses one longer than its own election delay.
 //!
-//! **No claim that counts is longer than the patience of any member.** Then it does not matter who leads, who votes and who
-//! grants: a voter that acknowledged a leader elects another one only when what the leader claimed of that acknowledgement
-//! is over, so all that an old leader granted was granted before its successor's election, and the successor waits at
-//! least as long as it was worth. A longer patience than needed costs time, never safety.
+//! **No lease validity in effect is longer than the election delay of any member.** Given this rule, it does
+//! not matter which node leads, votes or grants. A voter that acknowledged a leader elects another only after
+//! the validity that the leader derived from that acknowledgement has ended. Every grant of an old leader was
+//! therefore issued before its successor's election, and the successor waits at least as long as such a grant
+//! is valid. An election delay that is longer than necessary costs time, never safety.
 //!
-//! So a change has two halves, and [`Agreed`] says how far it is:
+//! A change therefore has two phases, and [`ProfileState`] records its progress:
 //!
-//! | | first | then, when | |
+//! | direction | first phase | condition for the second phase | second phase |
 //! |---|---|---|---|
-//! | slower | [`Change::Wanted`]: patience grows | all members, and all of Raft's, have shown that they run with it | [`Change::Claim`] |
-//! | quicker | [`Change::Wanted`]: the claim shrinks at once | the longest lease of before is over by the leader's clock, which begins anew with every leader | [`Change::Patience`] |
+//! | slower | [`ProfileChange::Requested`]: the election delay grows | all members, and all nodes in Raft's membership, have reported that they run with it | [`ProfileChange::LeaseValidity`] |
+//! | faster | [`ProfileChange::Requested`]: the lease validity shrinks immediately | the longest earlier lease has expired by the leader's clock; every new leader restarts this wait | [`ProfileChange::ElectionDelay`] |
 //!
-//! A leader claims only after it has applied the first entry of its term, and with that all that was agreed on before: one
-//! that was away cannot claim by old words, so a step to a quicker profile waits for nobody. A step to a slower one waits
-//! for every member: one that is away may come back as impatient as it left. Who joins in between is a member from its
-//! admission on, and gets its patience from a state that holds that entry.
+//! A leader uses a lease validity only after it has applied the first entry of its term, and with it
+//! everything agreed earlier. A node that was offline thus cannot use an outdated validity, so a change to a
+//! faster profile waits for no member. A change to a slower profile waits for every member, because an
+//! offline member may return with its old, shorter election delay. A node that joins during a change is a
+//! member from its admission on, and gets its election delay from a state that includes its admission.
 //!
-//! Raft takes other timings only at its start, so a node agent whose patience changes is started anew: it writes the new
-//! one into `node.json` first ([`Kept`]), and ends when the leader gives it its turn, one after the other. What is kept
-//! bears the number of the step that it comes from, and only a later step changes it: a node that starts with an old state
-//! does not take an old, shorter patience again that it has already shown to be longer.
+//! Raft reads its timings only at startup, so a node daemon must restart when its election delay changes. It
+//! first writes the new value to `node.json` ([`SavedProfile`]), and exits when the leader instructs it to,
+//! one node at a time. The saved value carries the number of the step it came from, and only a later step
+//! replaces it. A node that starts with an old state therefore does not revert to a shorter election delay
+//! after it has reported a longer one.
 
 pub mod margins;
 
@@ -39,23 +46,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-/// Which timings; the later, the slower.
+/// A set of timings. Variants are ordered from fastest to slowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Profile {
-    /// One site, machines that do not stall.
+    /// For a single site with machines that do not stall.
     Lan,
-    /// Machines that stall.
+    /// For machines that stall.
     Safe,
-    /// Two sites, or machines that stall much.
+    /// For two sites, or machines that stall heavily.
     Metro,
 }
 
 impl Profile {
-    /// From the quickest on.
+    /// All profiles, fastest first.
     pub const ALL: [Profile; 3] = [Profile::Lan, Profile::Safe, Profile::Metro];
 
-    /// As people and scripts write it.
+    /// Returns the name that users and scripts use.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -65,7 +72,7 @@ impl Profile {
         }
     }
 
-    /// How Raft is started.
+    /// Returns the timings that Raft is started with.
     #[must_use]
     pub const fn timings(self) -> Timings {
         match self {
@@ -87,20 +94,21 @@ impl FromStr for Profile {
 
     fn from_str(text: &str) -> Result<Profile, String> {
         let known = Profile::ALL.into_iter().find(|profile| profile.name() == text);
-        known.ok_or_else(|| "there are the profiles lan, safe and metro".to_owned())
+        known.ok_or_else(|| "the profile must be lan, safe or metro".to_owned())
     }
 }
 
-/// What the cluster has agreed on.
+/// The timing profile state that the cluster has agreed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agreed {
-    /// What was ordered last, and what the other two come to.
+    /// The most recently requested profile, on which the other two fields converge.
     pub wanted: Profile,
-    /// By which leases count.
+    /// The profile that leases are measured by.
     pub claim: Profile,
-    /// With which nodes are to run; never quicker than the claim.
+    /// The profile that nodes must run Raft with. Never faster than the lease validity.
     pub patience: Profile,
-    /// Grows with every change. 0 = nothing was agreed on: each node runs as it was started, and claims no more.
+    /// Incremented by every change. 0 means that no profile has been agreed: each node runs with the profile
+    /// it was started with, and uses no longer lease validity.
     pub step: u64,
 }
 
@@ -110,40 +118,42 @@ impl Default for Agreed {
     }
 }
 
-/// A change of it, as an entry of the log.
+/// A Raft entry that changes the timing profile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// The cluster is made with it.
+    /// The cluster is created with this profile.
     Formed(Profile),
-    /// Somebody wants another one.
+    /// An operator requests a different profile.
     Wanted(Profile),
-    /// Leases count by the one that is wanted: these have shown patience for it at this step.
+    /// Extends the lease validity to the target profile. The nodes in `confirmed` have reported a sufficient
+    /// election delay at this step.
     Claim { step: u64, heard: BTreeSet<NodeId> },
-    /// Nodes need no more patience than for the one that is wanted: no longer lease runs.
+    /// Shortens the election delay to the target profile, because no longer lease is still valid.
     Patience { step: u64 },
 }
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::Formed(profile) => write!(f, "the cluster begins with profile {profile}"),
-            Change::Wanted(profile) => write!(f, "profile {profile} is wanted"),
-            Change::Claim { step, .. } => write!(f, "leases count by the wanted profile (step {step})"),
+            Change::Formed(profile) => write!(f, "the cluster starts with profile {profile}"),
+            Change::Wanted(profile) => write!(f, "profile {profile} requested"),
+            Change::Claim { step, .. } => write!(f, "lease validity set to the requested profile (step {step})"),
             Change::Patience { step } => {
-                write!(f, "nodes need patience for the wanted profile only (step {step})")
+                write!(f, "election delay reduced to the requested profile (step {step})")
             }
         }
     }
 }
 
 impl Agreed {
-    /// Whether all of a change is done.
+    /// Returns whether both phases of the latest change are complete.
     #[must_use]
     pub fn settled(&self) -> bool {
         self.claim == self.wanted && self.patience == self.wanted
     }
 
-    /// Applies an entry; `members` are those of the state. A step that came too late changes nothing.
+    /// Applies an entry and returns whether it changed anything. `members` are the members in the replicated
+    /// state. An entry for a stale step has no effect.
     pub(crate) fn apply(&mut self, change: &Change, members: &BTreeSet<NodeId>) -> bool {
         let before = *self;
         let wanted = self.wanted;
@@ -154,7 +164,8 @@ impl Agreed {
             }
             Change::Wanted(profile) => {
                 if self.step == 0 {
-                    // Who runs with what is not known: nobody claims more than the least before all have shown it.
+                    // The nodes' current profiles are unknown, so use the shortest lease validity until all
+                    // have reported theirs.
                     self.claim = Profile::Lan;
                 }
                 self.wanted = *profile;
@@ -178,23 +189,24 @@ impl Agreed {
         true
     }
 
-    /// What a node whose Raft runs with `mine` claims.
+    /// Returns the lease validity for a node whose Raft instance runs with `election_delay`.
     #[must_use]
     pub fn claims(&self, mine: Profile) -> Profile {
         self.claim.min(mine)
     }
 }
 
-/// What a node keeps on disk, and runs with from its next start on.
+/// The election delay that a node saves on disk, and runs with from its next start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     pub patience: Profile,
-    /// Step of [`Agreed`] that it comes from.
+    /// The step of [`ProfileState`] that the value came from.
     pub step: u64,
 }
 
 impl Kept {
-    /// What is to be kept after the state says `agreed`; `None` = nothing new.
+    /// Returns the value to save once the replicated state is `agreed`, or `None` if there is nothing newer
+    /// to save.
     #[must_use]
     pub fn after(kept: Option<Kept>, agreed: &Agreed) -> Option<Kept> {
         let next = Kept { patience: agreed.patience, step: agreed.step };
@@ -202,11 +214,12 @@ impl Kept {
     }
 }
 
-/// What a node shows of itself with its renewals: with which patience it runs, and up to which step it has kept all.
+/// The profile that a node reports with its renewals: the election delay it is running with, and the latest
+/// step it has saved.
 pub type Shown = Kept;
 
-/// The next half of a change, if its time has come: `shown` by the members, `raft` are Raft's, `passed_ms` since this
-/// leader first saw this step.
+/// Returns the second phase of a change if it is due. `reported` holds the members' reports, `raft` the nodes
+/// in Raft's membership, and `elapsed_ms` the time since this leader first saw the current step.
 #[must_use]
 pub fn next(
     agreed: &Agreed,
@@ -231,43 +244,45 @@ pub fn next(
     due.then_some(Change::Patience { step })
 }
 
-/// Members that have kept what is agreed on but do not run with it yet: each has to be started anew.
+/// Returns the members that have saved the agreed election delay but are not running with it yet. Each of
+/// them must restart.
 #[must_use]
 pub fn waiting(agreed: &Agreed, shown: &BTreeMap<NodeId, Shown>) -> BTreeSet<NodeId> {
     let waits = |shown: &Shown| shown.step == agreed.step && shown.patience != agreed.patience;
     shown.iter().filter(|(_, shown)| waits(shown)).map(|(id, _)| *id).collect()
 }
 
-/// What two nodes tell each other when they meet.
+/// The timings that two nodes exchange when they connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Greeting {
-    /// With which its Raft runs.
+    /// The profile that the node's Raft instance runs with.
     pub patience: Profile,
-    /// What it would claim, and by which step of what was agreed on: the later one knows better.
+    /// The lease validity that the node would use, and the agreed step it is based on. The node with the
+    /// later step is authoritative.
     pub claim: Profile,
     pub step: u64,
 }
 
 impl Greeting {
-    /// Of a node that runs with this patience and has applied this.
+    /// Creates the handshake of a node that runs with `election_delay` and has applied `agreed`.
     #[must_use]
     pub fn new(patience: Profile, agreed: &Agreed) -> Greeting {
         Greeting { patience, claim: agreed.claims(patience), step: agreed.step }
     }
 
-    /// Why the two must not work together, or nothing: a claim of one is longer than the patience of the other. It cannot
-    /// be where data folders are whole.
+    /// Returns the reason why the two nodes must not work together, if the lease validity of one exceeds the
+    /// election delay of the other. This cannot happen while the data directories are intact.
     #[must_use]
     pub fn misfit(&self, node: NodeId, other: &Greeting, its: NodeId) -> Option<String> {
         let sides = [(self, other, its), (other, self, node)];
         let (by, _, hasty) = sides.into_iter().find(|(by, waits, _)| {
-            // What one says that was away does not count any more.
+            // The lease validity of a node that was offline and has an older step is obsolete.
             by.step >= waits.step && by.claim > waits.patience
         })?;
         Some(format!(
-            "node {hasty} runs with quicker timings than the leases of the cluster need (profile {}): its data folder is \
-             older than what was agreed on, or --profile was changed by hand; reset node {hasty}, empty its data folder \
-             and join it again",
+            "node {hasty} runs with faster timings than the cluster's leases allow (profile {}): its \
+             data directory is out of date, or --profile was changed manually; reset node {hasty}, \
+             empty its data directory and join it again",
             by.claim
         ))
     }

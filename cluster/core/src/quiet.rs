@@ -1,31 +1,32 @@
-//! A restarted voter keeps still: it has forgotten which leader it promised not to depose.
+//! Delays voting after a restart, because a restarted voter has forgotten which leader it promised not to
+//! depose.
 //!
-//! PURE: times are milliseconds of one clock of this machine. openraft keeps the promise (its leader lease) in memory
-//! only, so for the longest election time-out after a start a voter answers no vote, no pre-vote and does not stand.
-//! A sole voter promised nothing to anybody.
+//! Pure. Times are milliseconds on a single clock of this machine. openraft keeps that promise (its leader
+//! lease) only in memory. For the longest election timeout after startup, a voter therefore responds to no
+//! vote or pre-vote request and does not campaign. A sole voter has made no promise, so it is exempt.
 
 use crate::planted;
 
-/// Since when a voter runs, and so until when it keeps still.
+/// The period after startup during which a voter takes no part in elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quiet {
     until_ms: i64,
 }
 
 impl Quiet {
-    /// Of a voter that starts now.
+    /// Creates the delay for a voter that starts now.
     #[must_use]
     pub fn new(now_ms: i64, election_max_ms: u64) -> Quiet {
         Quiet { until_ms: now_ms.saturating_add(i64::try_from(election_max_ms).unwrap_or(i64::MAX / 2)) }
     }
 
-    /// Whether it must answer no vote and no pre-vote.
+    /// Returns whether the voter must ignore vote and pre-vote requests.
     #[must_use]
     pub fn silent(&self, now_ms: i64, sole: bool) -> bool {
         now_ms < self.until_ms && !sole && !planted::on("vote-after-restart")
     }
 
-    /// Milliseconds until it may stand.
+    /// Returns the milliseconds until the voter may campaign.
     #[must_use]
     pub fn stands_in_ms(&self, now_ms: i64, sole: bool) -> u64 {
         if sole || planted::on("restarted-voter-stands") {

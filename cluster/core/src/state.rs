@@ -1,8 +1,11 @@
-//! The replicated state: who is a member, in which session, who owns which shard with which epoch.
+//! The replicated state: the members and their sessions, and the owner and epoch of each shard.
 //!
-//! PURE: [`ClusterState::apply`] uses nothing but its arguments, so every member computes the same state from the same
-//! log. Invariants kept here: a shard has at most one owner; its epochs only grow; a shard leaves a *live* owner only
-//! through a release that this owner acknowledged; a session only grows, and grows whenever a lease is declared over.
+//! Pure. [`ClusterState::apply`] depends only on its arguments, so every member computes the same state from
+//! the same log. This module maintains these invariants:
+//!
+//! * A shard has at most one owner, and its epochs only increase.
+//! * A shard leaves a *live* owner only through a release that this owner acknowledged.
+//! * A session only increases, and it increases whenever a lease is declared expired.
 
 mod addresses;
 mod apply;
@@ -30,16 +33,16 @@ use elpis_node_api::{Database, Job, Map, Move, NodeId, Owner};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most nodes that are not removed.
+/// The maximum number of nodes, not counting removed ones.
 pub const MAX_NODES: usize = 64;
-/// Most lines of the audit and of the failover timeline.
+/// The maximum number of entries in the audit log and in the failover timeline.
 pub const MAX_AUDIT: usize = 256;
 pub const MAX_FAILOVERS: usize = 64;
-/// Most open join codes.
+/// The maximum number of open join codes.
 pub const MAX_JOINS: usize = 16;
 /// [`Database::mode`] of a database that the nodes run themselves.
 pub const MANAGED: &str = "managed";
-/// Longest string of a command.
+/// The maximum length of a string in a command, in bytes.
 pub const MAX_TEXT: usize = 4096;
 
 /// Everything the cluster agrees on.
@@ -49,44 +52,44 @@ pub struct ClusterState {
     /// Empty until [`Command::InitCluster`].
     pub uuid: String,
     pub name: String,
-    /// Grows when the cluster goes on with one node, or is made again from a backup.
+    /// Incremented when the cluster is recovered from a single node or restored from a backup.
     pub generation: u64,
-    /// Index of the last entry that changed what servers see.
+    /// The index of the last entry that changed the map that services see.
     pub revision: u64,
     pub config_revision: u64,
     pub nodes: BTreeMap<NodeId, Node>,
     pub shards: Shards,
     pub jobs: BTreeMap<String, Job>,
-    /// Virtual addresses, as `10.0.0.50`: holding one is a job.
+    /// The virtual IPs, such as `10.0.0.50`. Holding one is a job.
     #[serde(default)]
     pub addresses: BTreeSet<String>,
-    /// The administration account; its password is sealed with the cluster key.
+    /// The database and its administration account. The password is encrypted with the cluster key.
     pub database: Option<Database>,
-    /// Nodes whose database accounts are made, and for which epoch of the database.
+    /// The nodes whose database accounts have been created, with the database epoch they were created for.
     #[serde(default)]
     pub accounts: BTreeMap<NodeId, u64>,
-    /// The group of servers that the nodes run themselves; `None` = the database is elsewhere.
+    /// The database group that the nodes run themselves, or `None` if the database is external.
     #[serde(default)]
     pub group: Option<Group>,
-    /// The history database, where they run one.
+    /// The history database, if the nodes run one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
-    /// The last rollout of a newer image.
+    /// The most recent rollout of an update.
     #[serde(default)]
     pub rollout: Option<Rollout>,
-    /// By which timings leases count and nodes run.
+    /// The timing profile for leases and elections.
     #[serde(default)]
     pub profile: Agreed,
-    /// Which nodes do without a role, and who runs checks in the place of owners.
+    /// The roles that are disabled on each node, and the nodes that run checks in place of shard owners.
     #[serde(default)]
     pub roles: Roles,
     pub joins: BTreeMap<String, JoinCode>,
     pub audit: Vec<AuditLine>,
-    /// Oldest first.
+    /// The failover timeline, oldest first.
     pub failovers: Vec<Failover>,
 }
 
-/// A member, or one that was.
+/// A current or former member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     pub uuid: String,
@@ -100,32 +103,32 @@ pub struct Node {
     pub version: String,
     pub state: NodeState,
     pub draining: bool,
-    /// Grows with every lease that is declared over; starts at 1.
+    /// Starts at 1, and is incremented whenever the node's lease is declared expired.
     pub session: u64,
-    /// Index of the entry that made it live last: it gets a lease only when it has applied that entry itself, so that
-    /// it cannot act on shards it lost while it was away.
+    /// The index of the entry that last made the node live. The node gets a lease only after it has applied
+    /// that entry itself, so that it cannot act on shards that it lost while it was offline.
     pub up_index: u64,
     pub hold: Hold,
 }
 
 impl Node {
-    /// Up, draining or not.
+    /// Returns whether the node is up, draining or not.
     #[must_use]
     pub fn live(&self) -> bool {
         self.state == NodeState::Up
     }
 }
 
-/// Where a node stands.
+/// The membership state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeState {
-    /// Admitted, not yet declared live.
+    /// Admitted, but not yet declared live.
     Joining,
     Up,
-    /// Its lease was declared over.
+    /// The node's lease was declared expired.
     Down,
-    /// Never comes back under this id.
+    /// Permanently removed. The node never returns under this ID.
     Removed,
 }
 
@@ -134,14 +137,14 @@ pub enum NodeState {
 pub struct JoinCode {
     pub verifier: Secret,
     pub expires_ms: i64,
-    /// Wrong tries left; 0 = used or burnt.
+    /// The number of failed attempts still allowed. 0 means that the code is used up or invalidated.
     pub tries: u32,
-    /// Whoever joins with it takes the place and the name of this node.
+    /// The node whose place and name go to the node that joins with this code.
     #[serde(default)]
     pub replaces: Option<NodeId>,
 }
 
-/// A privileged operation.
+/// The audit record of a privileged operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditLine {
     pub index: u64,
@@ -178,50 +181,50 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
-    /// A state before the first entry.
+    /// Creates the state before the first entry.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether the node is a live member.
+    /// Returns whether the node is a live member.
     #[must_use]
     pub fn live(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(Node::live)
     }
 
-    /// All live members.
+    /// Returns all live members.
     #[must_use]
     pub fn live_nodes(&self) -> BTreeSet<NodeId> {
         self.members().filter(|(_, node)| node.live()).map(|(id, _)| id).collect()
     }
 
-    /// Members that are not removed.
+    /// Returns all nodes that have not been removed.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, &Node)> {
         self.nodes.iter().filter(|(_, node)| node.state != NodeState::Removed).map(|(id, node)| (*id, node))
     }
 
-    /// How many shards the node owns.
+    /// Returns the number of shards that the node owns.
     #[must_use]
     pub fn owned(&self, node: NodeId) -> usize {
         self.shards.iter().filter(|shard| shard.owner == node).count()
     }
 
-    /// Moves under way.
+    /// Returns the moves in progress.
     pub fn moves(&self) -> impl Iterator<Item = Move> + '_ {
         self.shards.iter().zip(0u16..).filter_map(|(shard, number)| {
             shard.to.map(|to| Move { shard: number, from: shard.owner, to, epoch: shard.named })
         })
     }
 
-    /// Whether an entry with this command would change anything.
+    /// Returns whether applying this command would change the state.
     #[must_use]
     pub fn changes(&self, command: &Command) -> bool {
         let mut next = self.clone();
         next.apply(self.revision, command).is_ok_and(|done| done != Applied::Unchanged)
     }
 
-    /// A database that the nodes run moves with its primary.
+    /// Fills in the group's epoch and primary if the nodes run the database themselves.
     fn with_primary(&self, mut named: Database) -> Database {
         if let Some(group) = self.group.as_ref().filter(|_| named.mode == MANAGED) {
             (named.epoch, named.primary) = (group.epoch, group.primary);
@@ -229,8 +232,9 @@ impl ClusterState {
         named
     }
 
-    /// What the servers of the nodes see. The database account is the administration's, its password sealed: a node
-    /// agent puts the account of node and role in.
+    /// Returns the map that the services see. It contains the database's administration account with an
+    /// encrypted password, which each node daemon replaces with the account for its node and the service's
+    /// role.
     #[must_use]
     pub fn map(&self) -> Map {
         Map {

@@ -1,6 +1,7 @@
-//! How patient the Raft group is.
+//! Heartbeat and election timings for Raft.
 
-/// Timings of the Raft group: a heartbeat, its way and a write to disk fit into the shortest time-out.
+/// The timings of the Raft group. A heartbeat, its network delay and a disk write must fit into the shortest
+/// election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
     pub heartbeat_ms: u64,
@@ -9,11 +10,11 @@ pub struct Timings {
 }
 
 impl Timings {
-    /// One site, round trips below 5 ms.
+    /// For a single site, with round trips below 5 ms.
     pub const LAN: Timings = Timings { heartbeat_ms: 100, election_min_ms: 300, election_max_ms: 600 };
-    /// Noisy hypervisors.
+    /// For noisy hypervisors.
     pub const SAFE: Timings = Timings { heartbeat_ms: 150, election_min_ms: 500, election_max_ms: 1000 };
-    /// Round trips up to 20 ms.
+    /// For round trips of up to 20 ms.
     pub const METRO: Timings = Timings { heartbeat_ms: 250, election_min_ms: 1000, election_max_ms: 2000 };
 }
 

@@ -1,9 +1,10 @@
-//! A newer image over the whole cluster, one node after the other. PURE.
+//! Rolling update of the cluster to a newer image, one node at a time. Pure.
 //!
-//! Every node takes the image before anything starts anew. Then each in turn: it writes the image beside the version that
-//! runs, is drained, gives the database's primary and the leadership away, starts anew, shows for a minute that it works
-//! with the cluster, and takes its work again. Followers come first, the master last. Whatever fails stops the rollout,
-//! says why, gives the node in turn its work back, and leaves the others alone.
+//! Every node fetches the image before any node restarts. Then each node in turn writes the image next to the
+//! running version, is drained, hands over the primary database and the leadership, restarts, shows for a
+//! minute that it works with the cluster, and resumes its work. Followers go first and the master last. Any
+//! failure stops the rollout, records the reason, undrains the current node, and leaves the other nodes
+//! untouched.
 
 mod plan;
 mod rollout;

@@ -1,4 +1,4 @@
-//! What the cluster has agreed on about the group.
+//! The replicated state of a database group, and the Raft entries that change it.
 
 use crate::planted;
 use elpis_node_api::NodeId;
@@ -9,17 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// By the primary alone: nothing can be promoted without a loss.
+    /// Only the primary acknowledges. No replica can be promoted without risking data loss.
     Single,
-    /// By the primary and one of the ack set, but it is not proved that one of them holds what was acknowledged before:
-    /// so nobody can be promoted yet.
+    /// The primary and one member of the ack set acknowledge. There is no proof yet that the ack set holds
+    /// the commits acknowledged earlier, so no replica can be promoted yet.
     Waiting,
-    /// By the primary and one of the ack set, who hold all between them.
+    /// The primary and one member of the ack set acknowledge. Together, the members of the ack set hold every
+    /// acknowledged commit.
     Sync,
 }
 
 impl Mode {
-    /// Its word in the status.
+    /// Returns the name used in the cluster status.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -33,108 +34,119 @@ impl Mode {
 /// A node with a copy of the database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its rows were compared since it last led: it may acknowledge again. Of a new group's primary: its copy was made.
+    /// Whether the node's rows have been compared with the primary's since the node was last the primary,
+    /// which allows it to acknowledge commits again. For the primary of a new group: whether its copy has
+    /// been created.
     pub verified: bool,
 }
 
-/// The group.
+/// The agreed state of a database group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Grows with every promotion.
+    /// Incremented by every promotion.
     pub epoch: u64,
     pub primary: NodeId,
     pub mode: Mode,
-    /// Who may acknowledge a commit. Every one of them counts at a promotion, so it shrinks only by proof.
+    /// The replicas that may acknowledge a commit. A promotion has to consider every one of them, so a
+    /// replica is removed only with proof that another one holds its commits.
     pub ack_set: BTreeSet<NodeId>,
     pub members: BTreeMap<NodeId, Member>,
-    /// Sequence number at which the primary began this epoch.
+    /// The sequence number at which the primary began this epoch.
     pub base_seq: u64,
-    /// The primary is being replaced; the epoch that follows has begun on the nodes.
+    /// Whether the primary is being replaced. If so, the next epoch has already begun on the nodes.
     pub failing_over: bool,
-    /// Who should be the next primary, when several may.
+    /// The preferred next primary, if several nodes are eligible.
     #[serde(default)]
     pub prefer: Option<NodeId>,
-    /// Changes of the primary, oldest first, as the masters saw them.
+    /// Past changes of the primary as observed by the masters, oldest first.
     #[serde(default)]
     pub moved: Vec<Moved>,
-    /// Who is made primary though it may lack acknowledged rows: an operator's order, for this failover alone.
+    /// The node that is being promoted although it may lack acknowledged rows. Set by an operator, and valid
+    /// for this failover only.
     #[serde(default)]
     pub adopting: Option<NodeId>,
 }
 
-/// Most changes of the primary that are kept.
+/// The maximum number of primary changes kept in the history.
 const MAX_MOVED: usize = 32;
 
-/// A change of the primary. Milliseconds count from the moment when the master began it.
+/// A change of the primary. Durations are measured from the moment the master started the change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moved {
-    /// The one that began.
+    /// The epoch that began with this change.
     pub epoch: u64,
     pub from: NodeId,
     pub to: NodeId,
-    /// Cluster time, Unix milliseconds.
+    /// Cluster time, in Unix milliseconds.
     pub at_ms: i64,
-    /// Until the new primary was agreed on, and until it took statements.
+    /// Milliseconds until the new primary was agreed on (`promoted_ms`) and until it accepted statements
+    /// (`opened_ms`).
     pub promoted_ms: i64,
     pub opened_ms: i64,
     pub reason: String,
 }
 
-/// One change of the group. Each names the epoch it was planned in: a late one is refused.
+/// A change to the group. An entry carries the epoch in which it was planned, so that a stale entry is
+/// rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
-    /// The nodes run the database themselves from now on; this one makes its first copy.
+    /// The nodes run the database themselves from now on. `primary` creates the first copy.
     Formed { primary: NodeId },
-    /// The node, which acknowledges nothing, has no copy any more.
+    /// The node, which is not in the ack set, no longer has a copy.
     Left { node: NodeId },
-    /// A node has a copy and follows.
+    /// The node has a copy and replicates from the primary.
     Joined { node: NodeId },
-    /// Its rows are the primary's.
+    /// The node's rows match the primary's.
     Verified { epoch: u64, node: NodeId },
-    /// From now on it may acknowledge: first this entry, then its switch.
+    /// Adds the node to the ack set. This entry is committed first, and only then does the node enable
+    /// acknowledgements.
     Grow { epoch: u64, node: NodeId },
-    /// It acknowledges no more, and what it alone had acknowledged is held by another one.
+    /// Removes the node from the ack set. It no longer acknowledges, and another member holds every commit
+    /// that only this node had acknowledged.
     Shrink { epoch: u64, node: NodeId },
-    /// The primary is to wait at each commit from now on.
+    /// The primary must wait for an acknowledgement of each commit from now on.
     Waits { epoch: u64 },
-    /// The primary waits at each commit, and one was acknowledged since it does: the ack set holds all.
+    /// The primary waits for an acknowledgement of each commit, and one commit has been acknowledged since it
+    /// began to wait. This proves that the ack set holds every commit.
     Sync { epoch: u64 },
-    /// The primary waits for nobody any more: nobody may acknowledge.
+    /// The primary stops waiting for acknowledgements, and the ack set is emptied.
     Single { epoch: u64 },
-    /// The primary is to be replaced, by `prefer` when it holds all. `epoch` is the new one.
+    /// Starts replacing the primary. `prefer` is chosen if it holds every commit. `epoch` is the new epoch.
     FailoverStart {
         epoch: u64,
         #[serde(default)]
         prefer: Option<NodeId>,
     },
-    /// The new epoch begins with this primary, at this position. The point of no return.
+    /// The new epoch begins with this primary at this position. This is the point of no return.
     Promoted { epoch: u64, primary: NodeId, base_seq: u64 },
-    /// A line of the history.
+    /// Records a change of the primary in the history.
     Moved(Moved),
-    /// An operator's order: the primary and the others that are named are gone for good, this node's copy goes on
-    /// without what it lacks. `epoch` is the new one; a failover that waits for them becomes this one.
+    /// An operator declares the nodes in `without`, which include the primary, permanently lost. The copy on
+    /// `node` takes over, without any commits that it lacks. `epoch` is the new epoch. This entry takes over
+    /// a failover that is waiting for the lost nodes.
     Adopt { epoch: u64, node: NodeId, without: BTreeSet<NodeId> },
 }
 
-/// Why an entry changed nothing.
+/// The reason why an entry was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Refused {
-    #[error("it was planned in another epoch of the database; plan again")]
+    #[error("the change was planned in a different database epoch; plan it again")]
     OtherEpoch,
-    #[error("the node is no member of the database group, or not one that may do this")]
+    #[error("the node is not a member of the database group, or is not eligible for this change")]
     NotFit,
-    #[error("a failover is under way")]
+    #[error("a failover is in progress")]
     FailingOver,
 }
 
 impl Group {
-    /// The primary's copy is there: of a new group the first has to be made, and its administration account soon follows.
+    /// Returns whether the primary's copy exists. A new group has to create its first copy, and the
+    /// administration account is created shortly afterwards.
     #[must_use]
     pub fn is_made(&self) -> bool {
         self.members.get(&self.primary).is_some_and(|member| member.verified)
     }
 
-    /// A group of one, whose copy is still to be made.
+    /// Creates a group with a single member, whose copy has not been created yet.
     #[must_use]
     pub fn new(primary: NodeId) -> Group {
         Group {
@@ -151,17 +163,19 @@ impl Group {
         }
     }
 
-    /// Who may be made primary when the present one is gone: everybody who might hold an acknowledged row alone.
-    /// Empty unless [`Mode::Sync`]: else only the primary itself is sure to hold all.
+    /// Returns the replicas that may be promoted if the primary is lost: all those that might be the only
+    /// holder of an acknowledged row. The set is empty unless the mode is [`ReplicationMode::Sync`], because
+    /// in other modes only the primary is sure to hold every row.
     #[must_use]
     pub fn heirs(&self) -> BTreeSet<NodeId> {
         if self.mode == Mode::Sync { self.ack_set.clone() } else { BTreeSet::new() }
     }
 
-    /// Applies an entry, or says why it does not fit (any more).
+    /// Applies an entry.
     ///
     /// # Errors
-    /// The entry was planned on another state.
+    /// If the entry is not valid for the current state, usually because it was planned against an earlier
+    /// one.
     pub fn apply(&mut self, entry: &Entry) -> Result<(), Refused> {
         let member = |node: &NodeId| self.members.get(node).copied().ok_or(Refused::NotFit);
         match entry {
@@ -195,16 +209,18 @@ impl Group {
                     return Err(Refused::NotFit);
                 }
                 if adopted {
-                    // Its copy is what counts from now on, and each of the others may have rows that it lacks.
+                    // The adopted copy is authoritative from now on, and every other copy may have rows that
+                    // it lacks.
                     self.members.values_mut().for_each(|member| member.verified = false);
                     self.members.insert(*primary, Member { verified: true });
                     self.ack_set.clear();
                     self.mode = Mode::Single;
                 } else if *primary != self.primary {
-                    // Whatever it has beyond the base nobody acknowledged: it proves itself again.
+                    // No replica acknowledged what the old primary has beyond `base_seq`, so its copy must be
+                    // verified again.
                     self.members.insert(self.primary, Member { verified: false });
                     self.ack_set.remove(primary);
-                    // It may be the only one that holds the last of them.
+                    // The new primary may be the only node that holds the latest acknowledged commits.
                     self.mode = match self.ack_set.is_empty() {
                         true => Mode::Single,
                         false if planted::on("heirs-before-proof") => Mode::Sync,
@@ -238,7 +254,7 @@ impl Group {
             }
             Entry::Shrink { epoch, node } => {
                 self.steady(*epoch)?;
-                // The last one goes by `Single` alone.
+                // Only `Single` may remove the last member of the ack set.
                 if self.ack_set.len() < 2 || !self.ack_set.remove(node) {
                     return Err(Refused::NotFit);
                 }
@@ -252,7 +268,7 @@ impl Group {
             }
             Entry::Sync { epoch } => {
                 self.steady(*epoch)?;
-                // One that was planned before the primary ceased to wait comes too late.
+                // An entry planned before the primary stopped waiting for acknowledgements is stale.
                 if self.ack_set.is_empty() || self.mode == Mode::Single {
                     return Err(Refused::NotFit);
                 }
@@ -271,7 +287,7 @@ impl Group {
         if epoch != self.epoch {
             return Err(Refused::OtherEpoch);
         }
-        // During a failover the ack set is what it was when it began.
+        // The ack set must not change during a failover.
         if self.failing_over { Err(Refused::FailingOver) } else { Ok(()) }
     }
 }
@@ -289,10 +305,10 @@ mod tests {
             group.apply(&Entry::Verified { epoch: 1, node }).unwrap();
             group.apply(&Entry::Grow { epoch: 1, node }).unwrap();
         }
-        assert!(group.heirs().is_empty(), "the primary does not wait for them yet");
-        assert_eq!(group.apply(&Entry::Sync { epoch: 1 }), Err(Refused::NotFit), "it does not wait yet");
+        assert!(group.heirs().is_empty(), "the primary does not wait for acknowledgements yet");
+        assert_eq!(group.apply(&Entry::Sync { epoch: 1 }), Err(Refused::NotFit), "the primary does not wait for acknowledgements yet");
         group.apply(&Entry::Waits { epoch: 1 }).unwrap();
-        assert!(group.heirs().is_empty(), "nothing was acknowledged yet");
+        assert!(group.heirs().is_empty(), "no commit has been acknowledged yet");
         group.apply(&Entry::Sync { epoch: 1 }).unwrap();
         group
     }
@@ -305,9 +321,9 @@ mod tests {
         group.apply(&Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 }).unwrap();
         assert_eq!((group.epoch, group.primary, group.base_seq), (2, 3, 7));
         assert_eq!((group.mode, &group.ack_set), (Mode::Waiting, &BTreeSet::from([4])));
-        assert!(group.heirs().is_empty(), "node 4 may lack what node 3 alone had received");
+        assert!(group.heirs().is_empty(), "node 4 may lack commits that only node 3 received");
         assert_eq!(group.apply(&Entry::Grow { epoch: 2, node: 2 }), Err(Refused::NotFit));
-        // The same again, by a leader that does not know.
+        // A leader that has not seen the promotion proposes another one.
         let late = Entry::Promoted { epoch: 2, primary: 4, base_seq: 7 };
         assert_eq!(group.apply(&late), Err(Refused::OtherEpoch));
     }
@@ -316,11 +332,11 @@ mod tests {
     fn who_holds_nothing_alone_may_leave() {
         let mut group = three();
         let leave = |group: &mut Group, node| group.apply(&Entry::Left { node });
-        assert_eq!(leave(&mut group, 4), Err(Refused::NotFit), "it acknowledges");
-        assert_eq!(leave(&mut group, 2), Err(Refused::NotFit), "the primary");
+        assert_eq!(leave(&mut group, 4), Err(Refused::NotFit), "the node is in the ack set");
+        assert_eq!(leave(&mut group, 2), Err(Refused::NotFit), "the node is the primary");
         group.apply(&Entry::Shrink { epoch: 1, node: 4 }).unwrap();
         assert_eq!(leave(&mut group, 4), Ok(()));
-        assert_eq!(leave(&mut group, 4), Err(Refused::NotFit), "no member any more");
+        assert_eq!(leave(&mut group, 4), Err(Refused::NotFit), "the node is no longer a member");
     }
 
     #[test]
@@ -356,19 +372,19 @@ mod tests {
             assert_eq!(group.apply(&entry), Err(why), "{entry:?}");
         }
         group.apply(&adopt(2, 4, &[2])).unwrap();
-        // Another choice, before the point of no return.
+        // The operator picks another node before the point of no return.
         group.apply(&adopt(2, 3, &[2, 4])).unwrap();
         let promoted = |primary| Entry::Promoted { epoch: 2, primary, base_seq: 7 };
-        assert_eq!(group.clone().apply(&promoted(4)), Err(Refused::NotFit), "it was chosen before");
+        assert_eq!(group.clone().apply(&promoted(4)), Err(Refused::NotFit), "the choice of node 4 was superseded");
         let mut back = group.clone();
         back.apply(&promoted(2)).unwrap();
-        assert_eq!((back.primary, back.adopting), (2, None), "the old one came back in time");
+        assert_eq!((back.primary, back.adopting), (2, None), "the old primary returned in time");
         group.apply(&promoted(3)).unwrap();
         assert_eq!((group.mode, group.ack_set.len(), group.adopting), (Mode::Single, 0, None));
         let verified: Vec<NodeId> =
             group.members.iter().filter(|(_, member)| member.verified).map(|(node, _)| *node).collect();
-        assert_eq!(verified, [3], "all others prove themselves again");
-        assert_eq!(group.apply(&adopt(2, 4, &[3])), Err(Refused::OtherEpoch), "it came late");
+        assert_eq!(verified, [3], "all other copies must be verified again");
+        assert_eq!(group.apply(&adopt(2, 4, &[3])), Err(Refused::OtherEpoch), "the entry is stale");
     }
 
     #[test]

@@ -1,8 +1,9 @@
-//! Which binary logs a node may throw away: none that a member of the group still has to read.
+//! Decides which binary logs a node may purge: none that a member of the group still has to read.
 //!
-//! PURE. The master tells every supervisor how far the members have applied; each keeps what it heard ([`Notes`]), as a
-//! member that is away is known to no new master. What a member receives and does not apply is lost when its server is
-//! restarted, so what counts is what it has applied.
+//! Pure. The master sends every supervisor the position that each member has applied. Each supervisor
+//! persists these positions ([`MemberPositions`]), because a new master knows nothing about a member that is
+//! offline. The applied position counts, not the received one, because a member loses transactions that it
+//! has received but not applied when its server restarts.
 
 use super::group::Group;
 use super::plan::Report;
@@ -11,11 +12,12 @@ use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How far each member has applied; `None` = the master does not know.
+/// The sequence number that each member has applied, or `None` if the master does not know it.
 pub type Applied = BTreeMap<NodeId, Option<u64>>;
 
-/// How far the members have applied, from what the supervisors tell. The primary counts as far as another one has
-/// applied: what it has beyond may be cut off when it falls, and it comes back behind it.
+/// Returns each member's applied position, based on the supervisors' reports. The primary is given the
+/// highest position that a replica has applied: if the primary fails, transactions beyond that may be
+/// truncated, and it then resumes from the earlier position.
 #[must_use]
 pub fn applied(group: &Group, reports: &BTreeMap<NodeId, Report>) -> Applied {
     let seq = |node: NodeId| {
@@ -33,29 +35,32 @@ pub fn applied(group: &Group, reports: &BTreeMap<NodeId, Report>) -> Applied {
     group.members.keys().map(|node| (*node, of(node))).collect()
 }
 
-/// No node has this number.
+/// The pseudo node ID that stands in for the backups. No real node has this ID.
 const BACKUPS: NodeId = 0;
 
-/// A binary log.
+/// A binary log file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BinaryLog {
     pub name: String,
     pub bytes: u64,
-    /// The last sequence number before it.
+    /// The last sequence number before the start of this log.
     pub after: u64,
 }
 
-/// For how long a member that is away is waited for: until the first of these is reached.
+/// Limits on keeping binary logs for an offline member. The logs are kept until the first limit is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
-    /// A long weekend.
+    /// The longest time a member may be offline, in seconds. The default covers a long weekend.
     pub away_s: u64,
-    /// Bytes that are kept for its sake: fetching more takes longer than a new copy of most databases.
+    /// The maximum number of bytes kept for the member. Fetching more takes longer than reseeding most
+    /// databases.
     pub bytes: u64,
-    /// Part of the disk, in hundredths: the primary must not run full for one that is gone.
+    /// The maximum percentage of the disk used for the member, so that a lost member cannot fill the
+    /// primary's disk.
     pub percent: u64,
-    /// The same once the disk is critical, of every member, away or not: two logs, so that one that is near keeps its
-    /// place over the begin of a new one. Who falls behind more gets a new copy.
+    /// The same limits once disk space is critical. They apply to every member, online or not. They allow for
+    /// two logs, so that a member that is nearly caught up keeps its position when a new log starts. A member
+    /// that lags further is reseeded.
     pub short_bytes: u64,
     pub short_percent: u64,
 }
@@ -72,24 +77,24 @@ impl Default for Patience {
     }
 }
 
-/// What a supervisor knows of a member.
+/// A supervisor's record of one member's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Note {
-    /// How far it had applied when it was last heard of; `None` = it never was.
+    /// The applied position that the member last reported, or `None` if it has never reported one.
     pub seq: Option<u64>,
-    /// For how long nobody has heard of it.
+    /// Seconds since the member last reported.
     pub away_s: u64,
 }
 
-/// What a supervisor knows of the members; kept on disk. Time is counted, not read from a clock: one that jumps changes
-/// nothing.
+/// A supervisor's record of all members' progress, persisted on disk. Elapsed time is accumulated instead of
+/// read from a clock, so a clock jump has no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Notes(pub BTreeMap<NodeId, Note>);
 
 impl Notes {
-    /// Takes what the master says, so many seconds after the last time.
+    /// Records the positions sent by the master, `elapsed_s` seconds after the previous update.
     pub fn hear(&mut self, told: &Applied, passed_s: u64) {
         self.0.retain(|node, _| told.contains_key(node));
         for (node, seq) in told {
@@ -101,19 +106,20 @@ impl Notes {
         }
     }
 
-    /// With what was not saved beside a backup yet: that is waited for like a member that is away. `saved`: the last transaction
-    /// that was, 0 = none has to be.
+    /// Adds the position of the binary log archive, so that unarchived transactions are kept as they are for
+    /// an offline member. `archived_seq` is the last archived transaction, or 0 if none need to be archived.
     #[must_use]
     pub fn and_backups(mut self, saved: u64) -> Notes {
-        // Of nobody anything is known: nothing goes, and that stays so.
+        // While no member is known, nothing is purged. Adding the backups must not change that.
         if saved > 0 && !self.0.is_empty() {
             self.0.insert(BACKUPS, Note { seq: Some(saved), away_s: 1 });
         }
         self
     }
 
-    /// The oldest of the logs, oldest first, that has to stay; `None` = all of them. `disk` is its size in bytes, 0 = not
-    /// known; `short` = hardly any of it is free.
+    /// Returns the oldest log that must be kept, or `None` if all must be kept. `logs` is ordered oldest
+    /// first. `disk_bytes` is the size of the disk, or 0 if unknown. `disk_critical` means that the disk is
+    /// almost full.
     #[must_use]
     pub fn keep_from<'a>(
         &self,
@@ -133,17 +139,17 @@ impl Notes {
             let from = first(logs, note.seq);
             let held = bytes(&logs[from..]);
             let away = note.away_s > 0 && (note.away_s >= patience.away_s || held > most);
-            // The newest goes in no case: it is not counted.
+            // The newest log is never purged, so it does not count towards the limit.
             let behind = short && bytes(&logs[from..logs.len() - 1]) > most_short;
             if !away && !behind {
                 keep = keep.min(from);
             }
         }
-        // Of nobody anything is known: nothing goes.
+        // Purge nothing while no member is known.
         (keep > 0 && !self.0.is_empty()).then(|| logs[keep].name.as_str())
     }
 
-    /// How much the logs are, and how much of that is there for each member.
+    /// Returns the total size of the logs, and how much of it is kept for each member.
     #[must_use]
     pub fn held(&self, logs: &[BinaryLog]) -> Logs {
         let held = self.0.iter().map(|(node, note)| (*node, bytes(&logs[first(logs, note.seq)..])));
@@ -151,7 +157,8 @@ impl Notes {
     }
 }
 
-/// The log that holds what comes after a position: the last that begins no later.
+/// Returns the index of the log that holds the transactions after `seq`: the last log that starts at or
+/// before it.
 fn first(logs: &[BinaryLog], seq: Option<u64>) -> usize {
     seq.and_then(|seq| logs.iter().rposition(|log| log.after <= seq)).unwrap_or(0)
 }
@@ -175,19 +182,19 @@ mod tests {
         const DAY: u64 = 24 * 3600;
         let note = |seq: u64, away_s| Note { seq: Some(seq), away_s };
         let never = |away_s| Note { seq: None, away_s };
-        // (what of, notes of the members, bytes of the disk, what is kept from)
+        // (case, member positions, disk size in bytes, oldest log to keep)
         let table: [(&str, Vec<Note>, u64, Option<&str>); 11] = [
-            ("nothing is known", vec![], 0, None),
-            ("all have applied all", vec![note(5_000, 0), note(5_000, 0)], 0, Some("binlog.19")),
-            ("the slowest counts", vec![note(1_950, 0), note(1_234, 0)], 0, Some("binlog.12")),
-            ("a log that begins at its position is enough", vec![note(1_300, 0)], 0, Some("binlog.13")),
-            ("one that lives is waited for for ever", vec![note(1_950, 0), note(5, 0)], 1, None),
-            ("one away for two days", vec![note(1_950, 0), note(1_234, 2 * DAY)], 0, Some("binlog.12")),
-            ("one away for three days", vec![note(1_950, 0), note(1_234, 3 * DAY)], 0, Some("binlog.19")),
-            ("one away that holds 11 GiB", vec![note(1_950, 0), note(950, 1)], 0, Some("binlog.19")),
+            ("no member is known", vec![], 0, None),
+            ("all members are caught up", vec![note(5_000, 0), note(5_000, 0)], 0, Some("binlog.19")),
+            ("the slowest member decides", vec![note(1_950, 0), note(1_234, 0)], 0, Some("binlog.12")),
+            ("a log that starts at the member's position is enough", vec![note(1_300, 0)], 0, Some("binlog.13")),
+            ("logs are kept indefinitely for an online member", vec![note(1_950, 0), note(5, 0)], 1, None),
+            ("member offline for two days", vec![note(1_950, 0), note(1_234, 2 * DAY)], 0, Some("binlog.12")),
+            ("member offline for three days", vec![note(1_950, 0), note(1_234, 3 * DAY)], 0, Some("binlog.19")),
+            ("offline member needs 11 GiB", vec![note(1_950, 0), note(950, 1)], 0, Some("binlog.19")),
             ("20 % of a small disk", vec![note(1_950, 0), note(1_234, 1)], 30 << 30, Some("binlog.19")),
-            ("a new one is waited for", vec![note(1_950, 0), never(0)], 0, None),
-            ("not for ever", vec![note(1_950, 0), never(3 * DAY)], 0, Some("binlog.19")),
+            ("logs are kept for a new member", vec![note(1_950, 0), never(0)], 0, None),
+            ("logs are not kept indefinitely for a new member", vec![note(1_950, 0), never(3 * DAY)], 0, Some("binlog.19")),
         ];
         for (what, notes, disk, keep) in table {
             let notes = Notes((2..).zip(notes).collect());
@@ -203,19 +210,19 @@ mod tests {
     #[test]
     fn on_a_critical_disk_nobody_is_waited_for_long() {
         let note = |seq: Option<u64>, away_s| Note { seq, away_s };
-        // A log is 128 MiB; (what of, notes of the members, MiB of the disk, what is kept from)
+        // Each log is 128 MiB. (case, member positions, disk size in MiB, oldest log to keep)
         let table: [(&str, Vec<Note>, u64, Option<&str>); 6] = [
-            ("nothing is known", vec![], 0, None),
+            ("no member is known", vec![], 0, None),
             (
-                "one that lives and never comes near",
+                "online member that never catches up",
                 vec![note(Some(1_950), 0), note(Some(5), 0)],
                 0,
                 Some("binlog.19"),
             ),
-            ("one that is near", vec![note(Some(1_950), 0), note(Some(1_540), 0)], 0, Some("binlog.15")),
-            ("one that is not", vec![note(Some(1_950), 0), note(Some(1_440), 0)], 0, Some("binlog.19")),
-            ("a small disk", vec![note(Some(1_950), 0), note(Some(1_540), 0)], 8 << 10, Some("binlog.19")),
-            ("a new one", vec![note(Some(1_950), 0), note(None, 0)], 0, Some("binlog.19")),
+            ("member within the limit", vec![note(Some(1_950), 0), note(Some(1_540), 0)], 0, Some("binlog.15")),
+            ("member beyond the limit", vec![note(Some(1_950), 0), note(Some(1_440), 0)], 0, Some("binlog.19")),
+            ("small disk", vec![note(Some(1_950), 0), note(Some(1_540), 0)], 8 << 10, Some("binlog.19")),
+            ("new member", vec![note(Some(1_950), 0), note(None, 0)], 0, Some("binlog.19")),
         ];
         let logs: Vec<BinaryLog> =
             logs().into_iter().map(|log| BinaryLog { bytes: 128 << 20, ..log }).collect();
@@ -233,7 +240,7 @@ mod tests {
     #[test]
     fn what_no_backup_has_yet_stays_while_there_is_room() {
         let member = Notes(BTreeMap::from([(2, Note { seq: Some(5_000), away_s: 0 })]));
-        // (last one saved, bytes of the disk, whether it is short) -> what is kept from
+        // (last archived transaction, disk size in bytes, disk is critical, oldest log to keep)
         for (saved, disk, short, keep) in [
             (0, 0, false, Some("binlog.19")),
             (5_000, 0, false, Some("binlog.19")),
@@ -260,7 +267,7 @@ mod tests {
         assert_eq!(
             notes.0,
             BTreeMap::from([(3, Note { seq: Some(6), away_s: 0 })]),
-            "who left counts no more"
+            "members that left are forgotten"
         );
     }
 

@@ -1,21 +1,22 @@
-//! How far replicas are behind, and how much slower the primary has to write for them: what a replica has received and
-//! not applied is the time that a failover waits.
+//! Measures replication lag and throttles writes on the primary to limit it. A failover has to wait until a
+//! replica has applied everything it received, so lag lengthens failovers.
 
 use std::collections::VecDeque;
 
-/// Positions of the primary are kept for so long.
+/// How long samples of the primary's position are kept.
 const KEPT_MS: i64 = 60_000;
-/// And no closer than this.
+/// The minimum interval between two samples.
 const APART_MS: i64 = 50;
-/// A replica behind by more than [`HIGH_MS`] slows writers down; below [`LOW_MS`] they get faster again.
+/// Writers are slowed down while a replica lags by more than [`HIGH_LAG_MS`], and sped up again below
+/// [`LOW_LAG_MS`].
 const HIGH_MS: i64 = 500;
 const LOW_MS: i64 = 300;
-/// Pause of a writer at each statement, at most: a transaction of many statements has to end, too.
+/// The maximum delay per statement. It is capped so that a transaction with many statements can still finish.
 const MOST_MS: f64 = 25.0;
-/// The pause is looked at so often: what it brings about shows in the next report.
+/// The interval between adjustments of the delay. The effect of an adjustment only shows in the next report.
 const LOOK_MS: i64 = 200;
 
-/// When the primary stood where, in the time of one master.
+/// Recent positions of the primary, timed by one master's clock, and the current write delay.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pace {
     head: VecDeque<(i64, u64)>,
@@ -24,10 +25,10 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// The primary stands here now.
+    /// Records the primary's current position.
     pub(super) fn head(&mut self, seq: u64, now_ms: i64) {
         if self.head.back().is_some_and(|last| last.1 > seq) {
-            // Another one's positions.
+            // The recorded positions belong to a different primary.
             self.head.clear();
         }
         if self.head.back().is_none_or(|last| now_ms - last.0 >= APART_MS && last.1 != seq) {
@@ -38,8 +39,8 @@ impl Pace {
         }
     }
 
-    /// For how long the primary has been beyond this position; `None` = it was already when it was first seen, so
-    /// nobody knows.
+    /// Returns how long the primary has been ahead of `applied`. Returns `None` if it was already ahead in
+    /// the oldest sample, because the lag is then unknown.
     pub(super) fn lag_ms(&self, applied: u64, now_ms: i64) -> Option<i64> {
         let first = self.head.front()?;
         if applied < first.1 {
@@ -49,7 +50,7 @@ impl Pace {
         Some(beyond.map_or(0, |(at, _)| now_ms - at))
     }
 
-    /// The pause of writers at each statement, for the slowest of those that acknowledge.
+    /// Updates and returns the delay per statement, given the lag of the slowest acknowledging replica.
     pub(super) fn slow_ms(&mut self, worst_lag_ms: i64, now_ms: i64) -> u32 {
         if now_ms - self.looked >= LOOK_MS {
             self.looked = now_ms;
@@ -76,9 +77,9 @@ mod tests {
         }
         assert_eq!(pace.lag_ms(290, 1_950), Some(0));
         assert_eq!(pace.lag_ms(255, 1_950), Some(350), "position 260 was reached at 1,600");
-        assert_eq!(pace.lag_ms(99, 1_950), None, "behind what was ever seen");
+        assert_eq!(pace.lag_ms(99, 1_950), None, "older than the oldest sample");
         pace.head(3, 2_000);
-        assert_eq!(pace.lag_ms(3, 2_500), Some(0), "another primary");
+        assert_eq!(pace.lag_ms(3, 2_500), Some(0), "a different primary");
     }
 
     #[test]
@@ -87,7 +88,7 @@ mod tests {
         assert_eq!(pace.slow_ms(0, 1_000), 0);
         let slow: Vec<u32> = (0..12).map(|step| pace.slow_ms(5_000, 2_000 + 200 * step)).collect();
         assert!(slow.is_sorted() && slow[0] == 1 && slow[11] == 25, "{slow:?}");
-        assert_eq!(pace.slow_ms(400, 10_000), slow[11], "near enough to stay so");
+        assert_eq!(pace.slow_ms(400, 10_000), slow[11], "the delay is unchanged between the two thresholds");
         let fast = (0..40).map(|step| pace.slow_ms(0, 20_000 + 200 * step)).last();
         assert_eq!(fast, Some(0));
     }

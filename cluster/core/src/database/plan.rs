@@ -1,4 +1,4 @@
-//! What the leader agrees on next, and what it asks of every supervisor.
+//! Plans the next Raft entry for a database group and the command for each supervisor.
 
 mod disk;
 mod hand_over;
@@ -16,115 +16,127 @@ use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A member of the ack set that does not acknowledge for so long leaves it.
+/// How long a member of the ack set may fail to acknowledge before it is removed from the set.
 const SHRINK_MS: i64 = 5_000;
-/// Before a primary whose ackers are all gone goes on alone; with one acker there is nothing better to wait for.
+/// How long a primary that has lost all acknowledging replicas waits before it continues alone. A group of
+/// two waits less, because no other replica could take over.
 const ALONE_MS: i64 = 10_000;
 const ALONE_OF_TWO_MS: i64 = 5_000;
-/// A primary that works, but whose disk is nearly full or whose node is to keep no copy, goes elsewhere after so long
-/// in its epoch: no two such moves follow at once.
+/// How long a working primary stays in its epoch before it hands over because its disk is nearly full or its
+/// node should hold no copy. The delay prevents back-to-back switchovers.
 const GIVE_AWAY_MS: i64 = 10_000;
-/// The write probe of a primary fails for so long before it is replaced.
+/// How long a primary's write probe may fail before the primary is replaced.
 const PROBE_MS: i64 = 2_000;
-/// Nobody gets to a primary whose node is heard for so long before it is replaced: longer than a replica needs to come
-/// back by itself.
+/// How long a primary on a live node may be unreachable for all replicas before it is replaced. This is
+/// longer than a replica needs to reconnect.
 const ISOLATED_MS: i64 = 3_000;
-/// A primary that does not open its gate for so long is replaced.
+/// How long a primary may take to open its database proxy before it is replaced.
 const OPEN_MS: i64 = 5_000;
-/// A replica that is behind by no more is near enough to acknowledge.
+/// The maximum lag at which a replica is caught up enough to acknowledge commits.
 const NEAR_MS: i64 = 1_000;
-/// One that is behind by more leaves the ack set: a failover would wait for it.
+/// The lag above which a replica is removed from the ack set, because a failover would have to wait for it.
 const FAR_MS: i64 = 5_000;
-/// By order, the next primary may receive for so long what the present one has.
+/// In a planned switchover, how long the next primary may keep receiving the current primary's remaining
+/// transactions.
 const HAND_OVER_MS: i64 = 1_500;
-/// A node that lives and does not say that its server has ended holds a failover up for so long, and no longer.
+/// The longest time a failover waits for the old primary's node, if it is live, to report that its server has
+/// exited.
 const CLOSED_MS: i64 = 8_000;
-/// An heir whose server is down is started after so long without the primary: it may be chosen by an operator then.
+/// How long the primary must be absent before a candidate whose server is down is started, so that an
+/// operator can then choose that candidate.
 const ABSENT_MS: i64 = 120_000;
-/// So long all heirs are waited for before a primary that answers becomes its own heir.
+/// How long a failover waits for all candidates to freeze before it promotes the old primary again, provided
+/// that the old primary reports.
 const FREEZE_MS: i64 = 3_000;
 
-/// What a supervisor is to bring about. Orders are repeated; a supervisor obeys the newest it has seen.
+/// The state that a supervisor should bring about. Commands are repeated, and a supervisor follows the latest
+/// one it has received.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Order {
-    /// Nothing.
+    /// Do nothing.
     #[default]
     Hold,
-    /// Be the primary of this epoch; `sync` = wait for acknowledgements. Let none of `blocked` replicate, and prove that
-    /// the others hold what one of them had acknowledged. `install`: the first copy may be made here. `slow_ms`: pause of a writer
-    /// at each statement, for the sake of replicas that are behind.
+    /// Be the primary of this epoch. `sync`: wait for acknowledgements. `blocked`: stop these nodes from
+    /// replicating, and prove that the other replicas hold every commit that these had acknowledged.
+    /// `install`: the first copy may be created on this node. `slow_ms`: the delay per statement for writers,
+    /// which lets lagging replicas catch up.
     Lead { epoch: u64, sync: bool, blocked: BTreeSet<NodeId>, install: bool, slow_ms: u32 },
-    /// Replicate from the primary. `verify`: find out whether the rows are the same.
+    /// Replicate from the primary. `verify`: check whether the rows match the primary's.
     Follow { primary: NodeId, acks: bool, reach: Option<Reach>, verify: bool },
-    /// Be the primary no more, by order: take no statements, write nothing, and let replicas receive the rest.
+    /// Step down as the primary in a planned switchover: accept no statements, write nothing, and let the
+    /// replicas receive the remaining transactions.
     Yield,
-    /// Receive nothing more, and keep all that was received.
+    /// Stop receiving, and keep everything received so far.
     Freeze { epoch: u64 },
-    /// Apply all up to here, then leave the source.
+    /// Apply everything up to `upto`, then disconnect from the replication source.
     Detach { epoch: u64, upto: u64 },
-    /// End the server at once, without an orderly end.
+    /// Kill the server immediately, without a clean shutdown.
     Kill,
-    /// Throw the copy away and take a new one from the primary.
+    /// Discard the copy and reseed it from the primary.
     Rebuild { primary: NodeId },
 }
 
-/// A position that the primary had after a replica had connected to it.
+/// A position that the primary had after a replica connected to it. The replica is complete again once it has
+/// received this position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
-    /// Instance of the replica's server, and how often it had begun to follow.
+    /// The instance of the replica's server, and how many times that instance had started replicating.
     pub instance: u64,
     pub follows: u64,
     pub seq: u64,
 }
 
-/// What a supervisor tells.
+/// A supervisor's report to the master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// The newest round of orders it had obeyed when it looked.
+    /// The latest round of commands that the supervisor had followed when it read the server's status.
     pub echo: u64,
     pub local: Local,
-    /// Of the instance that runs; another one's says nothing.
+    /// The supervisor's state for the running server instance. State from another instance is meaningless.
     pub memory: Memory,
 }
 
-/// What comes of a look at everything.
+/// The result of one planning round.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Number of this look; orders carry it.
+    /// The number of this round, which is sent with the commands.
     pub round: u64,
     pub orders: BTreeMap<NodeId, Order>,
     pub entry: Option<Entry>,
-    /// Why, when the entry begins a failover.
+    /// The reason for the failover, if `entry` starts one.
     pub why: &'static str,
 }
 
-/// The leader's memory; empty in every new term.
+/// The leader's planning state, which is reset in every new term.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     round: u64,
-    /// Epoch of the last look, and its first round.
+    /// The epoch of the previous round, and the first round in that epoch.
     epoch_since: (u64, u64),
-    /// The first round in which an instance of a node's server was seen connected since it last began to follow.
+    /// For each node, the first round in which its server instance was seen connected since it last started
+    /// replicating.
     connected: BTreeMap<NodeId, ((u64, u64), u64)>,
-    /// The first round in which a node was outside of the ack set.
+    /// For each node outside the ack set, the first round in which it was outside.
     outside: BTreeMap<NodeId, u64>,
-    /// The first round since which the primary is told to wait for acknowledgements.
+    /// The round since which the primary has been instructed to wait for acknowledgements.
     sync_since: Option<u64>,
     pace: Pace,
-    /// Members that are being put out of the ack set, and those of them for whom that was proposed: these stay blocked
-    /// until it is so, or an acknowledgement of theirs might come in between.
+    /// The members that are being removed from the ack set (`evicting`), and those whose removal has been
+    /// proposed (`shrinking`). The latter stay blocked until the entry is applied, because they could
+    /// otherwise acknowledge a commit in the meantime.
     away: BTreeSet<NodeId>,
     shrinking: BTreeSet<NodeId>,
-    /// Epoch that was seen without a failover, until one orders a freeze.
+    /// The epoch that this planner saw without a failover. Cleared when a failover commands a freeze.
     steady: Option<u64>,
-    /// Since when something is so, and of what.
+    /// The time since which each condition has held, by node and condition name.
     since: BTreeMap<(NodeId, &'static str), i64>,
 }
 
 impl Planner {
-    /// How long `is` has been so.
+    /// Returns how long the condition has held without interruption, in milliseconds, or -1 if it does not
+    /// hold now.
     fn lasting(&mut self, node: NodeId, what: &'static str, is: bool, now_ms: i64) -> i64 {
         if !is {
             self.since.remove(&(node, what));
@@ -133,21 +145,22 @@ impl Planner {
         now_ms - *self.since.entry((node, what)).or_insert(now_ms)
     }
 
-    /// How far a node's copy is behind; `None` = not known.
+    /// Returns the replication lag of a node's copy, or `None` if it is unknown.
     #[must_use]
     pub fn lag_ms(&self, report: &Report, now_ms: i64) -> Option<u64> {
         self.pace.lag_ms(report.local.applied_seq, now_ms).map(|lag| u64::try_from(lag).unwrap_or(0))
     }
 
-    /// The group is wanted no more: all of its servers end.
+    /// Returns a plan that stops all servers, for a group that is no longer needed.
     pub fn rest(&mut self, reports: &BTreeMap<NodeId, Report>) -> Plan {
         self.round += 1;
         let orders = reports.keys().map(|node| (*node, Order::Kill)).collect();
         Plan { round: self.round, orders, entry: None, why: "" }
     }
 
-    /// Looks at everything. `live` are the nodes with a session; all others have no copy to count on. `me` is the node
-    /// that leads, `gone` says whether a node was removed from the cluster or is to keep no copy.
+    /// Runs one planning round. `live` holds the nodes with a session; the copies on all other nodes cannot
+    /// be relied on. `me` is the leader. `is_excluded` returns whether a node was removed from the cluster or
+    /// should hold no copy.
     pub fn plan(
         &mut self,
         group: &Group,
@@ -166,7 +179,7 @@ impl Planner {
             self.pace = Pace::default();
             (self.away, self.shrinking) = (BTreeSet::new(), BTreeSet::new());
         }
-        // Only what was seen after an order of this epoch counts.
+        // Only use reports made after a command of this epoch.
         let current: BTreeMap<NodeId, &Report> = reports
             .iter()
             .filter(|(node, report)| live.contains(node) && report.echo >= self.epoch_since.1)
@@ -178,7 +191,7 @@ impl Planner {
         } else {
             let leaving = group.members.keys().copied().filter(|node| gone(*node)).collect();
             self.lead(group, live, &current, &leaving, now_ms, &mut plan);
-            // Who has no copy yet gets one, unless it is to have none: its server ends.
+            // A node without a copy gets one, unless it should hold none. In that case its server is stopped.
             let without =
                 reports.keys().filter(|node| live.contains(node) && !group.members.contains_key(node));
             let (bare, new): (Vec<NodeId>, Vec<NodeId>) = without.partition(|node| gone(**node));
@@ -204,24 +217,25 @@ impl Planner {
         let (epoch, primary, heirs) = (group.epoch + 1, group.primary, group.heirs());
         let stands = |node: &NodeId| {
             current.get(node).copied().filter(|report| {
-                // One that applies nothing any more would never come to the end of what it has.
+                // A replica that has stopped applying would never reach the end of what it received.
                 let applies = report.local.sql || report.local.applied_seq >= report.local.received();
                 report.local.up && report.memory.frozen == Some(epoch) && applies
             })
         };
-        // One that has died since has lost what it had received.
+        // A replica that has restarted since has lost transactions that it had received.
         let whole = |report: &Report| report.memory.whole || planted::on("restarted-acker-counts");
         let is_frozen = |node: &NodeId| stands(node).is_some_and(whole);
         let frozen: BTreeSet<NodeId> = heirs.iter().copied().filter(is_frozen).collect();
         let enough = frozen == heirs || (planted::on("promotion-without-a-member") && !frozen.is_empty());
         let all = !heirs.is_empty() && enough;
         let waited = self.lasting(primary, "failing over", true, now_ms);
-        // Never back from a freeze: a report of it may still be on its way. A leader that did not see this failover begin
-        // does not know whether there was one.
+        // Never undo a freeze, because a report of the frozen state may still be in flight. A leader that did
+        // not see this failover start cannot know whether a freeze was commanded.
         let began_here = self.steady == Some(group.epoch);
         let may_hand_over = began_here && waited < HAND_OVER_MS;
         if may_hand_over && hand_over::is_on(group, current) {
-            // By order: it writes nothing more, and the one that is wanted receives the rest.
+            // Planned switchover: the primary stops writing, and the preferred candidate receives the
+            // remaining transactions.
             plan.orders.insert(primary, Order::Yield);
             for node in &heirs {
                 let order = Order::Follow { primary, acks: true, reach: None, verify: false };
@@ -230,16 +244,17 @@ impl Planner {
             return;
         }
         self.steady = None;
-        let absent = self.lasting(primary, "is absent", !live.contains(&primary), now_ms);
+        let absent = self.lasting(primary, "absent", !live.contains(&primary), now_ms);
         for node in heirs.iter().chain(&group.adopting) {
             let down = current.get(node).is_some_and(|report| !report.local.up && !report.local.broken);
             let starts = down && (absent >= ABSENT_MS || group.adopting == Some(*node));
-            // As one that acknowledges: so it never counts as one that has lost nothing.
+            // Start the server as an acknowledging replica, so that it is never treated as having lost
+            // nothing.
             let follow = Order::Follow { primary, acks: true, reach: None, verify: false };
             plan.orders.insert(*node, if starts { follow } else { Order::Freeze { epoch } });
         }
         plan.orders.insert(primary, if all { Order::Kill } else { Order::Hold });
-        // By an operator's order, and only as long as neither the primary nor all of the others are back.
+        // An operator's choice applies only while neither the primary nor all candidates have returned.
         let adopted = group.adopting.filter(|_| !all && !live.contains(&primary));
         if let Some(node) = adopted {
             if let Some(report) = stands(&node) {
@@ -250,7 +265,8 @@ impl Planner {
                 }
             }
         } else if all {
-            // The one that received most; a primary and a master on one node would die together.
+            // Choose the candidate that received the most. Among equals, avoid the master's node, because the
+            // primary and the master would fail together.
             let rank = |node: &&NodeId| {
                 let local = current.get(*node).map(|report| &report.local);
                 let received = local.map_or(0, Local::received);
@@ -266,7 +282,8 @@ impl Planner {
             };
             let upto = report.local.received();
             plan.orders.insert(heir, Order::Detach { epoch, upto });
-            // Before another one opens, nobody reads the old rows at this one as if they were the newest.
+            // The old primary must stop before the new one opens, so that no client reads stale rows from it
+            // as if they were current.
             let ended = current.get(&primary).is_some_and(|old| !old.local.up);
             let closed = !live.contains(&primary) || ended || waited >= CLOSED_MS;
             if closed && report.memory.detached == Some(epoch) && report.local.binlog_seq == upto {
@@ -279,7 +296,7 @@ impl Planner {
         }
     }
 
-    /// A position that the primary had after a node was seen connected to it.
+    /// Returns a position that the primary had after `node` was seen connected to it.
     fn reach(&mut self, node: NodeId, began: Option<(u64, u64)>, head: Option<&Report>) -> Option<Reach> {
         let Some(began) = began else {
             self.connected.remove(&node);
@@ -312,15 +329,16 @@ impl Planner {
         let mut entries = Vec::new();
         let leads = |report: &Report| report.memory.leading == Some(epoch);
         let silent = head.is_some_and(|head| head.local.up && leads(head) && !head.local.writes);
-        let silent = self.lasting(primary, "writes nothing", silent, now_ms) >= PROBE_MS;
+        let silent = self.lasting(primary, "write probe failing", silent, now_ms) >= PROBE_MS;
         let closed = head.is_some_and(|head| !leads(head));
-        let closed = self.lasting(primary, "does not open", closed, now_ms) >= OPEN_MS;
+        let closed = self.lasting(primary, "not open", closed, now_ms) >= OPEN_MS;
         let isolated = isolated::is(group, head, current);
-        let isolated = self.lasting(primary, "nobody gets to it", isolated, now_ms) >= ISOLATED_MS;
-        // Where all disks are full another primary would write no more than this one.
+        let isolated = self.lasting(primary, "isolated", isolated, now_ms) >= ISOLATED_MS;
+        // If all disks are full, another primary could not write either.
         let full = head.is_some_and(|head| head.local.room == Room::Full);
         let stuck = full && disk::roomier(group, current).next().is_none();
-        // Without an heir it would be replaced by itself: all connections end, and it writes no sooner.
+        // Without a candidate, the primary would replace itself. That would drop all connections and not
+        // restore writes any sooner.
         let other = !group.heirs().is_empty() && !stuck;
         let (silent, closed) = (silent && other, closed && other);
         let leaves = leaving.contains(&primary);
@@ -331,23 +349,23 @@ impl Planner {
                 false => disk::next_with_room(group, current, near),
             }
         });
-        let gives = self.lasting(primary, "could give away", heir.is_some(), now_ms) >= GIVE_AWAY_MS;
+        let gives = self.lasting(primary, "ready to hand over", heir.is_some(), now_ms) >= GIVE_AWAY_MS;
         let dead = !live.contains(&primary) && !group.heirs().is_empty();
-        // One that did not come up yet in this epoch is started by its supervisor.
+        // A server that has not yet come up in this epoch is started by its supervisor.
         let fell = head.is_some_and(|head| !head.local.up && head.memory.fenced == Some(epoch));
         plan.why = match () {
-            () if dead => "its node is dead",
-            () if fell => "its server ended",
+            () if dead => "its node is down",
+            () if fell => "its server exited",
             () if silent && full => "its disk is full",
-            () if silent => "it did not write",
-            () if closed => "it did not open",
-            () if isolated => "no other node gets to its database",
-            () if gives && leaves => "its node is to keep no copy",
+            () if silent => "it failed the write probe",
+            () if closed => "it did not start accepting connections",
+            () if isolated => "no other node can reach its database",
+            () if gives && leaves => "its node is set to hold no database copy",
             () if gives => "its disk is nearly full",
             () => "",
         };
         if !plan.why.is_empty() {
-            // Who writes nothing cannot hand over.
+            // A primary that cannot write cannot hand over.
             let prefer = heir.filter(|_| gives && !(dead || fell || silent || closed || isolated));
             entries.push(Entry::FailoverStart { epoch: epoch + 1, prefer });
         }
@@ -388,19 +406,19 @@ impl Planner {
                     worst_ms = worst_ms.max(lag_ms.unwrap_or(0));
                 }
                 let far = lag_ms.is_some_and(|lag| lag > FAR_MS);
-                let silent = self.lasting(node, "acknowledges nothing", !acks, now_ms) >= SHRINK_MS;
+                let silent = self.lasting(node, "not acknowledging", !acks, now_ms) >= SHRINK_MS;
                 if silent || (acks && far) || leaving.contains(&node) {
                     away.insert(node);
                 }
             } else {
                 let full = local.is_some_and(|local| local.room == Room::Full);
                 if good && !full && group.ack_set.len() < 2 {
-                    // Without a pause it might never catch up.
+                    // Without throttling, the replica might never catch up.
                     worst_ms = worst_ms.max(lag_ms.unwrap_or(FAR_MS));
                 }
-                // It begins anew when it comes back.
-                self.lasting(node, "acknowledges nothing", false, now_ms);
-                // Until it is known to acknowledge nothing it is kept away.
+                // Reset the timer, so that it starts from zero when the node rejoins the ack set.
+                self.lasting(node, "not acknowledging", false, now_ms);
+                // Block the node until it is known to have acknowledgements turned off.
                 let since = *self.outside.entry(node).or_insert(self.round);
                 if report.is_none_or(|report| report.echo < since || report.local.acks) {
                     blocked.insert(node);
@@ -409,7 +427,8 @@ impl Planner {
                 if !verified && good && near && local.is_some_and(|local| local.same) {
                     entries.push(Entry::Verified { epoch, node });
                 }
-                // One at a time: two of three fit beside a primary.
+                // Add one replica at a time, up to an ack set of two. A replica with a full disk is only
+                // added to an empty ack set.
                 let room = if full { group.ack_set.is_empty() } else { group.ack_set.len() < 2 };
                 if verified && good && near && room && !leaving.contains(&node) {
                     entries.push(Entry::Grow { epoch, node });
@@ -418,17 +437,18 @@ impl Planner {
         }
         let alone = !group.ack_set.is_empty() && acknowledging.is_empty() && head.is_some();
         if alone {
-            // Who is let in now has received what waits, and is not asked to acknowledge it any more: it would wait for ever.
+            // A replica added now has already received the waiting commits and is never asked to acknowledge
+            // them, so they would wait forever.
             entries.retain(|entry| !matches!(entry, Entry::Grow { .. }));
         }
         let patience = if group.members.len() <= 2 { ALONE_OF_TWO_MS } else { ALONE_MS };
-        if self.lasting(primary, "nobody acknowledges", alone, now_ms) >= patience {
+        if self.lasting(primary, "no acknowledgements", alone, now_ms) >= patience {
             entries.push(Entry::Single { epoch });
         }
         away.extend(self.away.iter().filter(|node| group.ack_set.contains(node)));
         self.shrinking.retain(|node| group.ack_set.contains(node));
         if acknowledging.is_subset(&away) {
-            // Somebody slow is better than nobody.
+            // A slow replica is better than none.
             away.retain(|node| !acknowledging.contains(node));
         }
         if acknowledging.is_subset(&away) || group.ack_set.len() < 2 {
@@ -443,7 +463,8 @@ impl Planner {
             }
         }
         let slow_ms = self.pace.slow_ms(worst_ms, now_ms);
-        // Switched on and off by entries alone: what was planned before may be agreed on later.
+        // Only applied entries turn waiting on and off, because an entry planned earlier may still be
+        // committed later.
         let sync = group.mode != Mode::Single;
         if !sync && !acknowledging.is_empty() {
             entries.push(Entry::Waits { epoch });

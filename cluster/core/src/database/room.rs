@@ -1,8 +1,8 @@
-//! Room on a node's disk: how much is enough, and what the reserve file is for.
+//! Disk space levels, and management of the reserve file.
 //!
-//! PURE. A disk counts as short only when both the share and the bytes are small: a twentieth of a large disk is plenty,
-//! and a few GiB of a small one are, too. A level is left at a somewhat higher mark than it is entered at, so that a disk
-//! that stands at a mark is said once.
+//! Pure. A disk is low on space only if both the free percentage and the free bytes are small: 5% of a large
+//! disk is plenty, and so are a few GiB of a small one. The threshold for leaving a level is somewhat higher
+//! than the one for entering it, so that a disk hovering at a threshold is reported only once.
 
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
@@ -10,34 +10,35 @@ use std::collections::BTreeMap;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
-/// (hundredths, bytes) below which room is low: time to act in working hours.
+/// (percent, bytes) below which space is low. There is still time to act during working hours.
 const LOW: (u64, u64) = (20, 10 * GIB);
-/// Below which it is critical: hours at the pace of a busy cluster.
+/// (percent, bytes) below which space is critical. A busy cluster fills the rest within hours.
 const CRITICAL: (u64, u64) = (5, 2 * GIB);
-/// Below which it is as good as none: MariaDB makes files longer by up to 8 MiB at a time.
+/// Free bytes below which the disk counts as full. MariaDB extends files by up to 8 MiB at a time.
 const FULL: u64 = 16 * MIB;
-/// What is freed has to be worth a new try.
+/// Free bytes needed to leave the full level: enough to make another attempt worthwhile.
 const NO_MORE_FULL: u64 = 4 * FULL;
-/// Size of the reserve file: enough for a start, a roll back and the first minutes as a replica.
+/// The size of the reserve file: enough for a start, a rollback and the first minutes as a replica.
 const RESERVE: u64 = 256 * MIB;
-/// On a small disk it is a twentieth, but no less than a start needs.
+/// The minimum size of the reserve file. On a small disk the reserve is 5%, but never less than a server
+/// start needs.
 const LEAST_RESERVE: u64 = 32 * MIB;
 
-/// Room on a disk, from good to bad.
+/// The level of free disk space, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Room {
     #[default]
     Enough,
     Low,
-    /// The primary goes elsewhere while another node has room.
+    /// The primary moves if another node has more space.
     Critical,
-    /// Writing fails now, or with the next piece.
+    /// Writes fail now, or will fail when a file is next extended.
     Full,
 }
 
 impl Room {
-    /// Its word in the status.
+    /// Returns the name used in the cluster status.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -48,14 +49,15 @@ impl Room {
         }
     }
 
-    /// The level after this one, from bytes that are free and the size of the disk. A size of 0 says nothing.
+    /// Returns the level that follows this one, given the free bytes and the size of the disk. A size of 0
+    /// means unknown and leaves the level unchanged.
     #[must_use]
     pub fn next(self, free: u64, total: u64) -> Room {
         if total == 0 {
             return self;
         }
         let below = |(hundredths, bytes): (u64, u64), in_it: bool| {
-            // Left at a quarter more.
+            // Hysteresis: leaving a level requires 25% more free space.
             let (hundredths, bytes) =
                 if in_it { (hundredths * 5 / 4, bytes / 4 * 5) } else { (hundredths, bytes) };
             u128::from(free) * 100 < u128::from(total) * u128::from(hundredths) && free < bytes
@@ -72,36 +74,38 @@ impl Room {
     }
 }
 
-/// What is known of a disk.
+/// The space on one disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Disk {
-    /// What lies on it: `database`, `raft` or `spool`; one disk is named once, after the first of these.
+    /// The disk's contents: `database`, `raft` or `spool`. A disk that holds several of these is listed once,
+    /// under the first.
     pub what: String,
     pub room: Room,
-    /// Bytes.
+    /// Free and total space, in bytes.
     pub free: u64,
     pub total: u64,
 }
 
 impl Disk {
-    /// What is wrong and what to do, where room is short. `node`: whose disk it is.
+    /// Describes the disk's space and, if it is low, what to do about it. `node` is the name of the disk's
+    /// node.
     #[must_use]
     pub fn words(&self, node: &str) -> String {
         let (free, total) = (size(self.free), size(self.total));
         let primary =
-            if self.what == "database" { "; the database's primary goes to a node with room" } else { "" };
+            if self.what == "database" { "; the primary database moves to a node with more space" } else { "" };
         let (is, then) = match self.room {
             Room::Enough => {
-                return format!("the disk of {} of {node} has room: {free} of {total} are free", self.what);
+                return format!("the {} disk on {node} has enough space: {free} of {total} free", self.what);
             }
-            Room::Low => ("is getting full", ""),
+            Room::Low => ("is running low on space", ""),
             Room::Critical => ("is nearly full", primary),
-            Room::Full => ("is full, nothing can be written there", primary),
+            Room::Full => ("is full and cannot be written to", primary),
         };
         format!(
-            "the disk of {} of {node} {is}: {free} of {total} are free{then}; remove what does not belong there, shorten \
-             how long data is kept, or give it a larger disk",
+            "the {} disk on {node} {is}: {free} of {total} free{then}; delete unrelated files, reduce \
+             data retention, or enlarge the disk",
             self.what
         )
     }
@@ -115,51 +119,52 @@ fn size(bytes: u64) -> String {
     }
 }
 
-/// The disks of a node, and what the database's supervisor keeps on its one.
+/// A node's disks, and the space that the database supervisor uses on the database disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Disks {
-    /// The database's first.
+    /// The disks, with the database disk first.
     pub disks: Vec<Disk>,
-    /// Bytes of the reserve file now, and what it should have.
+    /// The current size and the target size of the reserve file, in bytes.
     pub reserve: u64,
     pub reserve_wanted: u64,
     pub logs: Logs,
 }
 
-/// Binary logs of a node's server.
+/// The space used by the binary logs of a node's server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Logs {
-    /// Bytes of all.
+    /// The total size, in bytes.
     pub bytes: u64,
-    /// Bytes from the position of each member to the end: what is kept for its sake.
+    /// For each member, the bytes from its position to the end of the logs, which are kept for that member.
     pub held: BTreeMap<NodeId, u64>,
 }
 
-/// Size of the reserve file on a disk of this size; 0 = none where there is no place for one.
+/// Returns the size of the reserve file for a disk of `total` bytes, or 0 if the disk is too small for one.
 #[must_use]
 pub fn reserve_bytes(total: u64) -> u64 {
     if total < 8 * LEAST_RESERVE { 0 } else { (total / 20).clamp(LEAST_RESERVE, RESERVE) }
 }
 
-/// What to do with the reserve file.
+/// An action on the reserve file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reserve {
-    /// Remove it: its bytes are needed now.
+    /// Delete the file, because its space is needed now.
     Free,
-    /// Make it, or make it longer.
+    /// Create or extend the file.
     Make,
 }
 
-/// `kept` and `wanted` are its bytes; `leads`: this node's server runs as the primary. Such a one would only write the
-/// reserve full, too: it is for the server that has to start, roll back and follow.
+/// Returns what to do with the reserve file, given its current and target size in bytes. The reserve is never
+/// freed while this node's server runs as the primary (`is_primary`), which would just fill that space too.
+/// The reserve is meant for a server that has to start, roll back and replicate.
 #[must_use]
 pub fn reserve(disk: &Disk, kept: u64, wanted: u64, leads: bool) -> Option<Reserve> {
     if disk.room == Room::Full {
         return (kept > 0 && !leads).then_some(Reserve::Free);
     }
-    // The disk stays out of the critical level with it.
+    // Only allocate the reserve if the disk stays out of the critical level afterwards.
     let left = disk.free.saturating_sub(wanted.saturating_sub(kept));
     let fits = disk.room < Room::Critical && Room::Critical.next(left, disk.total) < Room::Critical;
     (kept < wanted && fits).then_some(Reserve::Make)
@@ -199,7 +204,7 @@ mod tests {
             let next = before.next(free * MIB, total * MIB);
             assert_eq!(next, after, "{before:?} with {free} MiB of {total} MiB");
         }
-        assert_eq!(Low.next(0, 0), Low, "nothing is known");
+        assert_eq!(Low.next(0, 0), Low, "the size is unknown");
         assert_eq!(Enough.next(u64::MAX, u64::MAX), Enough);
         assert_eq!(Enough.next(0, u64::MAX), Full);
     }
@@ -208,7 +213,7 @@ mod tests {
     fn the_reserve_is_for_a_start_and_comes_back_when_there_is_room() {
         assert_eq!([200, 400, 2_000, 250_000].map(|mib| reserve_bytes(mib * MIB) / MIB), [0, 32, 100, 256]);
         let disk = |room, free: u64| Disk { room, free: free * MIB, total: 1_024 * MIB, ..Disk::default() };
-        // (disk, kept MiB, leads, what)
+        // (disk, current reserve in MiB, is primary, expected action)
         let table = [
             (disk(Enough, 500), 0, false, Some(Reserve::Make)),
             (disk(Enough, 500), 0, true, Some(Reserve::Make)),

@@ -1,4 +1,4 @@
-//! What the supervisor of a node does next with its server.
+//! Decides the next action that a node's supervisor takes on its database server.
 
 use super::plan::{Order, Reach};
 use super::room::Room;
@@ -7,100 +7,103 @@ use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What the server shows.
+/// The observed status of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Local {
-    /// The process runs.
+    /// Whether the process is running.
     pub up: bool,
-    /// It answered when it was looked at last: the rest is not what it was some time ago.
+    /// Whether the server responded to the latest poll, which means that the other fields are not stale.
     pub answers: bool,
-    /// Starts of the process.
+    /// The number of times the process has been started.
     pub instance: u64,
-    /// The write probe is answered, or waits for an acknowledgement alone.
+    /// Whether the write probe succeeds, or is only waiting for an acknowledgement.
     pub writes: bool,
-    /// Commits wait for an acknowledgement that cannot come, for so long that another one might lead by now: nothing but
-    /// a start ends that.
+    /// Whether commits are waiting for an acknowledgement that can never arrive, and have waited so long that
+    /// another node could have taken over by now. Only a restart resolves this.
     pub hangs: bool,
     pub read_only: bool,
     pub semi_master: bool,
     pub source: Option<NodeId>,
-    /// The thread is on, connected or not.
+    /// Whether the replication I/O thread is enabled, connected or not.
     pub io: bool,
     pub sql: bool,
-    /// The source sends to it.
+    /// Whether the replication source is sending to this server.
     pub connected: bool,
-    /// It acknowledges, or would when connected.
+    /// Whether the server acknowledges commits, or would if it were connected.
     pub acks: bool,
-    /// Replication stopped by itself: its rows are not the primary's. While the server is down: there is no copy, or one
-    /// with which it does not start as a replica.
+    /// Whether replication stopped on an error because the rows differ from the primary's. While the server
+    /// is down: whether the copy is missing, or the server cannot start as a replica with it.
     pub broken: bool,
-    /// Its rows were compared with the primary's and are the same.
+    /// Whether the rows were compared with the primary's and match.
     pub same: bool,
-    /// Of the disk on which it lies.
+    /// The level of free space on the database disk.
     pub room: Room,
-    /// Received, applied, and last in the binary log.
+    /// The last sequence numbers received, applied and written to the binary log.
     pub io_seq: u64,
     pub applied_seq: u64,
     pub binlog_seq: u64,
 }
 
 impl Local {
-    /// The last transaction that is here, applied or not.
+    /// Returns the last transaction that this server has, whether applied or not.
     #[must_use]
     pub fn received(&self) -> u64 {
         self.io_seq.max(self.binlog_seq)
     }
 }
 
-/// What a supervisor remembers while it runs.
+/// The state that a supervisor keeps while it runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Memory {
-    /// Instance of the server that the rest is of.
+    /// The server instance that the other fields refer to.
     pub instance: u64,
-    /// Everything it has ever acknowledged is here: not so after a restart, until it has received as much again.
+    /// Whether the server still has every transaction that it ever acknowledged. False after a restart, until
+    /// the server has received that much again.
     pub whole: bool,
-    /// How often it began to follow, and so lost what it had received and not applied.
+    /// How many times the server started replicating. Each time, it lost the transactions that it had
+    /// received but not applied.
     pub follows: u64,
-    /// Epoch of the failover for which it receives nothing more.
+    /// The epoch of the failover for which the server has stopped receiving.
     pub frozen: Option<u64>,
-    /// Epoch of the failover for which it has left its source.
+    /// The epoch of the failover for which the server has disconnected from its source.
     pub detached: Option<u64>,
-    /// Epoch in which it leads and its gate is open.
+    /// The epoch in which the server is the primary and its database proxy is open.
     pub leading: Option<u64>,
-    /// Epoch for which the fence was written and acknowledged.
+    /// The epoch for which the fence was written and acknowledged.
     pub fenced: Option<u64>,
-    /// Nodes that are kept away and whose acknowledgements others hold.
+    /// Blocked nodes whose acknowledged commits are known to be held by other replicas.
     pub dropped: BTreeSet<NodeId>,
-    /// Nodes that are kept away now; `None` = not known.
+    /// The nodes that are currently blocked, or `None` if unknown.
     pub blocked: Option<BTreeSet<NodeId>>,
-    /// A row was acknowledged since the server waits for acknowledgements.
+    /// Whether a row has been acknowledged since the server began to wait for acknowledgements.
     pub synced: bool,
 }
 
-/// One thing to do; when it is done the supervisor looks again.
+/// A single action. After completing it, the supervisor polls the server again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make the first copy of the group.
+    /// Create the group's first copy.
     Install,
-    /// Start the server; `master` = with what nobody acknowledged.
+    /// Start the server. With `master`, it keeps transactions that no replica acknowledged.
     Start {
         master: bool,
     },
-    /// SIGKILL.
+    /// Send SIGKILL.
     Kill,
-    /// `STOP SLAVE IO_THREAD`, the way to the source made to reject first.
+    /// Make the connection path to the source reject connections, then run `STOP SLAVE IO_THREAD`.
     StopIo,
     /// `STOP SLAVE; RESET SLAVE ALL`.
     Leave,
-    /// `CHANGE MASTER TO …; START SLAVE`, acknowledging or not, under a `server_id` that no transaction was ever written
-    /// under. A server without a source may have led: it takes `gtid_slave_pos` from its binary log.
+    /// `CHANGE MASTER TO …; START SLAVE`, with or without acknowledgements, under a `server_id` that no
+    /// transaction was ever written under. A server without a source may have been the primary, so it takes
+    /// `gtid_slave_pos` from its binary log.
     Follow {
         primary: NodeId,
         acks: bool,
     },
-    /// `START SLAVE SQL_THREAD`, while the other one runs.
+    /// `START SLAVE SQL_THREAD`, while the I/O thread is running.
     StartSql,
     /// `STOP SLAVE IO_THREAD; SET GLOBAL rpl_semi_sync_slave_enabled; START SLAVE IO_THREAD`.
     SetAcks {
@@ -109,37 +112,38 @@ pub enum Action {
     SetSemiMaster {
         on: bool,
     },
-    /// Rows of the fence, under the epoch as `server_id`, by an account that `read_only` does not stop; done when they are acknowledged. Asked for again
-    /// while they are not: what a replica had received before it began to acknowledge is acknowledged only with the next
-    /// transaction.
+    /// Write the fence rows, with the epoch as `server_id`, using an account that is exempt from `read_only`.
+    /// The action is complete when the rows are acknowledged, and is repeated until then: transactions that a
+    /// replica received before it began to acknowledge are only acknowledged with the next transaction.
     WriteFence {
         epoch: u64,
     },
-    /// `SET GLOBAL read_only=0`, the gate opened.
+    /// Run `SET GLOBAL read_only=0`, then open the database proxy.
     Open {
         epoch: u64,
     },
-    /// The gate closed, then `SET GLOBAL read_only=1`; when it is done the server leads no more.
+    /// Close the database proxy, then run `SET GLOBAL read_only=1`. Afterwards the server no longer acts as
+    /// the primary.
     Close,
-    /// Keep these nodes' replication away and end what they have open.
+    /// Block replication to these nodes and close their open connections.
     Block {
         nodes: BTreeSet<NodeId>,
     },
-    /// A changing row; its acknowledgement comes from those that are not blocked.
+    /// Update the heartbeat row. Its acknowledgement can only come from a replica that is not blocked.
     Heartbeat {
         without: BTreeSet<NodeId>,
     },
-    /// A new copy from the primary.
+    /// Reseed the copy from the primary.
     Rebuild {
         primary: NodeId,
     },
 }
 
-/// The next thing to do for this order, if any.
+/// Returns the next action needed to carry out `command`, if any.
 #[must_use]
 pub fn supervise(order: &Order, local: &Local, memory: &mut Memory) -> Option<Action> {
     if memory.instance != local.instance {
-        // Another process: what was received and not applied is gone.
+        // This is a new process, so transactions that were received but not applied are lost.
         *memory = Memory { instance: local.instance, ..Memory::default() };
     }
     match order {
@@ -173,12 +177,13 @@ pub fn supervise(order: &Order, local: &Local, memory: &mut Memory) -> Option<Ac
 }
 
 fn freeze(epoch: u64, local: &Local, memory: &mut Memory) -> Option<Action> {
-    // A server that is down, or was restarted, cannot say what it had acknowledged.
+    // A server that is down or was restarted cannot report what it had acknowledged.
     if !local.up || memory.frozen == Some(epoch) {
         return None;
     }
     if local.io {
-        // With both threads off what was received is lost at the next start: it has to apply while it still receives.
+        // Once both threads are stopped, starting either one discards the received transactions. The SQL
+        // thread must therefore be started while the I/O thread is still running.
         let stands = local.source.is_some() && !local.sql && !local.broken;
         return Some(if stands { Action::StartSql } else { Action::StopIo });
     }
@@ -194,10 +199,11 @@ fn lead(
     memory: &mut Memory,
 ) -> Option<Action> {
     if !local.up {
-        // Its binary log has everything that was ever acknowledged: nothing of it is cut off.
+        // The primary's binary log holds everything that was ever acknowledged, so none of it may be
+        // truncated.
         return (memory.fenced != Some(epoch)).then_some(Action::Start { master: true });
     }
-    // Nobody else could lead instead.
+    // No other node was able to take over, so only a restart helps.
     if local.hangs && !planted::on("hanging-primary-stays") {
         return Some(Action::Kill);
     }
@@ -210,7 +216,7 @@ fn lead(
         return Some(Action::Block { nodes: blocked.clone() });
     }
     if local.semi_master != sync {
-        // What is acknowledged because nobody waits any more proves nothing.
+        // A commit that completes because the primary no longer waits proves nothing.
         (memory.synced, memory.dropped) = (false, BTreeSet::new());
         return Some(Action::SetSemiMaster { on: sync });
     }
@@ -236,7 +242,8 @@ fn follow(
     if !local.up {
         return (!local.broken).then_some(Action::Start { master: false });
     }
-    // It led, or was about to: what nobody acknowledged is cut off by a start in the other role, and by nothing else.
+    // The server was the primary, or was about to be. Only a restart as a replica truncates its
+    // unacknowledged transactions.
     if local.semi_master || !local.read_only {
         return Some(Action::Kill);
     }
@@ -245,7 +252,7 @@ fn follow(
     }
     (memory.frozen, memory.detached) = (None, None);
     if local.source != Some(primary) || !(local.io || local.sql) {
-        // With both threads off, what was received and not applied is lost.
+        // With both threads stopped, transactions that were received but not applied are lost.
         (memory.whole, memory.follows) = (false, memory.follows + 1);
         return Some(Action::Follow { primary, acks });
     }
@@ -255,7 +262,8 @@ fn follow(
     if !local.io || local.acks != acks {
         return Some(Action::SetAcks { on: acks });
     }
-    // Outside of the ack set nothing depends on it; inside, it has caught up with what it may have said before.
+    // Outside the ack set, nothing depends on this replica. Inside it, the replica is complete once it has
+    // caught up with everything that it may have acknowledged earlier.
     let here = |reach: Reach| (reach.instance, reach.follows) == (local.instance, memory.follows);
     memory.whole |= !acks || reach.is_some_and(|reach| here(reach) && local.io_seq >= reach.seq);
     None

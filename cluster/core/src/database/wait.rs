@@ -1,4 +1,5 @@
-//! When the group waits for nodes that may never come back, and what an operator may choose instead.
+//! Detects when the group is waiting for nodes that may never return, and checks which copy an operator may
+//! adopt instead.
 
 use super::group::Group;
 use super::plan::Report;
@@ -6,82 +7,86 @@ use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The last position that was heard of a copy.
+/// The last reported position of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// Sequence number of the last transaction that it had received.
+    /// The sequence number of the last transaction that the copy had received.
     pub seq: u64,
-    /// When that was heard: cluster time, Unix milliseconds.
+    /// When the position was reported: cluster time, in Unix milliseconds.
     pub at_ms: i64,
 }
 
-/// The group has no primary, and gets none by itself as long as some nodes are away.
+/// The state of a group that has no primary and cannot get one automatically while certain nodes are offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Wait {
-    /// The primary, and those without whom nobody knows who received most.
+    /// The nodes being waited for: the primary, and the candidates that are needed to determine which replica
+    /// received the most.
     pub on: BTreeSet<NodeId>,
-    /// They live, and lost what they had received and not applied.
+    /// Live candidates that lost transactions that they had received but not applied.
     pub restarted: BTreeSet<NodeId>,
-    /// All members that do not live: what an operator gives up by a choice.
+    /// All members that are not live. An operator who adopts a copy declares these lost.
     pub without: BTreeSet<NodeId>,
-    /// The copy that has most of those that are there.
+    /// The most advanced of the available copies.
     pub best: Option<NodeId>,
-    /// An operator has chosen: this one is being made primary.
+    /// The node that an operator chose and that is being promoted.
     pub adopting: Option<NodeId>,
 }
 
-/// Why a copy is not adopted.
+/// The reason why a copy cannot be adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfit {
-    /// It is no member, or it is the primary.
+    /// The node is not a member of the group, or it is the primary.
     NoMember(NodeId),
-    /// It lives, so nothing has to be given up.
+    /// The node is live, so it need not be declared lost.
     Lives(NodeId),
-    /// It does not live and is not named.
+    /// The node is not live, but was not declared lost.
     NotNamed(NodeId),
-    /// The next primary is found without a loss.
+    /// The next primary can be found without data loss.
     NotNeeded,
-    /// Its server does not run, or its copy is no good.
+    /// The node's server is not running, or its copy is unusable.
     NoCopy(NodeId),
-    /// It lives, and nobody knows how much it has.
+    /// The node is live, but its position is unknown.
     Unknown(NodeId),
-    /// It has received more.
+    /// The node has received more transactions, up to the given sequence number.
     More(NodeId, u64),
 }
 
 impl Unfit {
-    /// In words, with the names of nodes.
+    /// Returns the error message, using `name` to look up node names.
     #[must_use]
     pub fn words(self, name: impl Fn(NodeId) -> String) -> String {
         match self {
             Unfit::NoMember(node) => {
-                format!("{} has no copy that could be adopted, or it is the primary", name(node))
+                format!("{} has no database copy to adopt, or is already the primary", name(node))
             }
             Unfit::Lives(node) => format!(
-                "the node {} lives: its copy comes back by itself; if it is lost for good, stop that node first",
+                "node {} is up, so its database copy will recover automatically; if the copy is \
+                 permanently lost, stop that node first",
                 name(node)
             ),
             Unfit::NotNamed(node) => format!(
-                "{} is away, too, and may have more: start it, or give it up by naming it with --without",
+                "{} is also unreachable and may have newer data; start it, or declare it lost with \
+                 --without",
                 name(node)
             ),
-            Unfit::NotNeeded => "the next primary is found without giving anything up: wait".to_owned(),
+            Unfit::NotNeeded => "a new primary can be chosen without data loss; wait for the failover to finish".to_owned(),
             Unfit::NoCopy(node) => {
-                format!("the database server of {} does not run, or its copy is no good", name(node))
+                format!("the database server on {} is not running, or its copy is unusable", name(node))
             }
             Unfit::Unknown(node) => format!(
-                "it is not known how much {} has received: its server does not run; wait, or stop that node and name it with --without",
+                "cannot tell how much data {} has received because its database server is not running; \
+                 wait, or stop that node and declare it lost with --without",
                 name(node)
             ),
             Unfit::More(node, seq) => {
-                format!("{} has received more, up to {seq}: adopt that one", name(node))
+                format!("{} has received more transactions (up to {seq}); adopt that node instead", name(node))
             }
         }
     }
 }
 
-/// No rows are there: neither a copy nor one that is being made.
+/// Returns whether the node has no rows: it has no copy, and none is being created.
 fn empty(report: &Report) -> bool {
     !report.local.up && report.local.broken
 }
@@ -90,7 +95,8 @@ fn good(report: &Report) -> bool {
     report.local.up && !report.local.broken
 }
 
-/// Whether the group waits, and for whom. `reports` are those of live nodes.
+/// Returns the nodes that the group is waiting for, or `None` if it is not blocked. `reports` holds the
+/// reports of live nodes.
 #[must_use]
 pub fn waits(group: &Group, live: &BTreeSet<NodeId>, reports: &BTreeMap<NodeId, Report>) -> Option<Wait> {
     let heirs = group.heirs();
@@ -121,10 +127,11 @@ pub fn waits(group: &Group, live: &BTreeSet<NodeId>, reports: &BTreeMap<NodeId, 
     })
 }
 
-/// Whether this copy may be made primary without those nodes.
+/// Checks whether the copy on `node` may become the primary if the nodes in `without` are declared lost.
 ///
 /// # Errors
-/// Why not.
+/// If adoption is unnecessary, the copy is unusable, or another node may have more data. The [`AdoptError`]
+/// gives the reason.
 pub fn may_adopt(
     group: &Group,
     live: &BTreeSet<NodeId>,

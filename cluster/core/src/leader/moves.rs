@@ -1,29 +1,32 @@
-//! Which moves of shards begin, end or are given up.
+//! Decides which shard moves start, complete or are aborted.
 
 use super::{Leader, Now};
 use crate::plan::Knowledge;
 use crate::state::Command;
 use std::collections::BTreeMap;
 
-/// Moves under way at once.
+/// The maximum number of moves in progress at once.
 const MOVES: usize = 256;
-/// Moves of shards with a load that balance, a second, while checks run; and the fewest for which they begin: each begin
-/// and end is another map, which every server of every node reads.
+/// The number of loaded shards that rebalancing may move per second while checks are running, and the minimum
+/// budget for starting a batch. Moves are batched because every start and completion produces a new map,
+/// which every service on every node reads.
 pub(super) const BALANCE_PER_S: i64 = 64;
 const AT_ONCE: i64 = 32;
-/// A skew above [`SKEW`] lasts so long before it is evened out.
+/// How long the skew must stay above [`MAX_SKEW`] before rebalancing starts.
 const SKEW_MS: i64 = 60_000;
 const SKEW: f32 = 1.10;
-/// Nodes tell a new leader all loads with their first renewals: it balances nothing before that.
+/// How long a new leader waits before it rebalances. Nodes report all their loads with their first renewals.
 pub(super) const LOADS_MS: i64 = 5_000;
-/// A move that its owner does not acknowledge for so long is given up.
+/// How long the owner has to acknowledge a move before the move is aborted.
 pub(super) const MOVE_MS: i64 = 10_000;
-/// An owner that is unfit has so long: then its session is ended, as if it had died.
+/// How long an unhealthy owner has to acknowledge a move. After that its session is ended, as if the node had
+/// failed.
 pub(super) const UNFIT_MOVE_MS: i64 = 4_000;
 
 impl Leader {
-    /// Ends the moves that were acknowledged, gives up those that wait for too long. An unfit owner that does not
-    /// release (a server of it is gone for good) gets no more grants: its shards move when its lease is over.
+    /// Completes acknowledged moves and aborts those that timed out. An unhealthy owner that does not release
+    /// its shards (because one of its services is permanently down) gets no more grants, and its shards move
+    /// when its lease expires.
     pub(super) fn end_moves(&mut self, now: &Now<'_>) -> Vec<Command> {
         let mut seen = BTreeMap::new();
         let (mut done, mut stuck) = (Vec::new(), Vec::new());
@@ -65,8 +68,8 @@ impl Leader {
         if !leaving.is_empty() {
             return Some(Command::Release { shards: leaving });
         }
-        // Without a database nothing runs, and a move costs nothing; nor does it while the first leader of all, which
-        // has heard whatever was told, has heard of no load.
+        // Moves are free while there is no database, because nothing runs. They are also free while the
+        // cluster's first leader, which has seen every report ever sent, knows of no load.
         let first = now.view.term <= 1;
         let idle = now.state.database.as_ref().is_none_or(|database| !database.ready)
             || (first && know.loads.is_empty());
@@ -81,7 +84,7 @@ impl Leader {
         if !self.balancing {
             return None;
         }
-        // Not planned at every tick, either: a plan looks at all shards.
+        // Waiting for a full batch also avoids planning on every tick, which would scan all shards.
         if !idle && self.budget < AT_ONCE * 1000 {
             return None;
         }
@@ -92,7 +95,7 @@ impl Leader {
         }
         if !idle {
             let mut left = self.budget / 1000;
-            // Nobody waits for a shard that nothing is measured on.
+            // Moving a shard without load delays nothing, so it uses no budget.
             let loaded = |shard: &u16| know.loads.get(shard).is_some_and(|load| *load > 0.0);
             moves.retain(|(shard, _)| {
                 let free = !loaded(shard);

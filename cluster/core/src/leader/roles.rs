@@ -1,4 +1,4 @@
-//! What the leader makes of what nodes say that they can do. PURE.
+//! Turns the capabilities that nodes report into input for shard placement. Pure.
 
 use super::moves::LOADS_MS;
 use super::{Known, Leader, Now, UNFIT_MS};
@@ -8,7 +8,7 @@ use elpis_node_api::{NodeId, Role};
 use std::collections::BTreeSet;
 
 impl Leader {
-    /// What is known of the nodes; time and loads are the caller's.
+    /// Returns the placement input that describes the nodes. The caller fills in the time and the loads.
     pub(super) fn knowledge(&self, now: &Now<'_>) -> Knowledge {
         let those = |test: &dyn Fn(&Known) -> bool| -> BTreeSet<NodeId> {
             self.nodes.iter().filter(|(_, known)| test(known)).map(|(id, _)| *id).collect()
@@ -28,7 +28,7 @@ impl Leader {
         let probing = Probing { can, cannot, loads_known };
         let all_know = self.all_know_roles(now);
         if !all_know && probing.can.iter().any(|id| now.state.live(*id)) {
-            // Only the owner can run the checks then: it has to be one that can.
+            // Only a shard's owner can run its checks in this case, so the owner must be able to run checks.
             unfit.extend(&probing.cannot);
         }
         Knowledge {
@@ -41,8 +41,9 @@ impl Leader {
         }
     }
 
-    /// Whether every member's program can read [`Command::Roles`]: an earlier entry says so, or all say it now. One that is
-    /// away may come back with the version of before, and so may the last one while a newer image is rolled out.
+    /// Returns whether every member's version can read [`Command::Roles`]: either an earlier entry proves it,
+    /// or all members report it now. An offline member may return with its previous version, and so may the
+    /// last node of a rollout in progress.
     #[must_use]
     pub fn all_know_roles(&self, now: &Now<'_>) -> bool {
         let goes_on = now.state.rollout.as_ref().is_some_and(|rollout| rollout.ended_ms.is_none());
@@ -52,13 +53,13 @@ impl Leader {
     }
 }
 
-/// Who runs whose checks once these commands are applied.
+/// Returns the command that updates the probers for the state after `commands`, if one is needed.
 pub(super) fn probers(know: &Knowledge, commands: &[Command], now: &Now<'_>) -> Option<Command> {
     know.probing.as_ref()?;
     let mut next = None;
     for command in commands {
         let state = next.get_or_insert_with(|| now.state.clone());
-        // A refused one refuses the batch, which is planned anew then.
+        // A rejected command rejects the whole batch, which is then planned again.
         state.apply(now.view.applied_index + 1, command).ok()?;
     }
     know.probers(next.as_ref().unwrap_or(now.state)).map(Command::Roles)

@@ -4,13 +4,13 @@ use crate::update::{self, Step, Turn};
 
 const LAN: Profile = Profile::Lan;
 
-/// A cluster in which node 2 leads and the test is Raft.
+/// A cluster in which node 2 is the leader and the test plays the part of Raft.
 struct World {
     state: ClusterState,
     view: RaftView,
     leader: Leader,
     now: i64,
-    /// What nodes say that they can do; those without a word have an older program.
+    /// The capabilities that nodes report. A node without an entry runs an older version.
     duties: BTreeMap<NodeId, Duties>,
 }
 
@@ -33,7 +33,8 @@ impl World {
         World { state, view, leader, now: 0, duties: BTreeMap::new() }
     }
 
-    /// Lets time pass in steps of 50 ms; the nodes of `alive` renew, and acknowledge what they are asked to release.
+    /// Advances time in steps of 50 ms. The nodes in `alive` renew their leases and acknowledge all requested
+    /// releases.
     fn run(&mut self, ms: i64, alive: &[NodeId]) -> Vec<Command> {
         let mut done = Vec::new();
         let end = self.now + ms;
@@ -68,7 +69,7 @@ impl World {
 fn nodes_come_up_and_share_the_shards() {
     let mut world = World::new(3);
     world.run(300, &[2]);
-    assert_eq!(world.state.owned(2), 4096, "the first owns all at once");
+    assert_eq!(world.state.owned(2), 4096, "the first node immediately owns all shards");
     world.run(2_000, &[2, 3, 4]);
     for id in 2..5 {
         let owned = world.state.owned(id);
@@ -84,7 +85,7 @@ fn a_silent_node_loses_its_session_and_its_shards_in_one_entry() {
     world.run(3_000, &[2, 3, 4]);
     let before = world.now;
     let quiet = world.run(1_400, &[2, 3]);
-    assert!(quiet.is_empty(), "its lease may still run: {quiet:?}");
+    assert!(quiet.is_empty(), "the lease may still be valid: {quiet:?}");
     let done = world.run(400, &[2, 3]);
     assert_eq!(done.len(), 1, "{done:?}");
     assert!(world.now - before < 2_000);
@@ -93,10 +94,10 @@ fn a_silent_node_loses_its_session_and_its_shards_in_one_entry() {
     assert!(world.state.shards.iter().all(|shard| world.state.live(shard.owner)));
     let line = world.state.failovers.last().unwrap();
     assert!((1_500..1_700).contains(&line.detected_ms) && line.moved > 1_000, "{line:?}");
-    // It comes back in its new session and gets its share again.
+    // The node returns in its new session and gets its share again.
     world.state.database = None;
     world.run(3_000, &[2, 3, 4]);
-    assert!(world.state.owned(4) > 1_200, "within 5 % of even");
+    assert!(world.state.owned(4) > 1_200, "within 5% of an even share");
 }
 
 #[test]
@@ -113,7 +114,7 @@ fn a_move_waits_for_its_owner_and_is_given_up_in_the_end() {
     }
     assert_eq!(world.state.owned(2), had);
     assert!(world.state.moves().count() > 0);
-    // An acknowledgement of somebody else, or of another epoch, is none.
+    // An acknowledgement from another node, or for another epoch, is ignored.
     let (shard, epoch) = world.state.map().releasing(2)[0];
     world.renew(3, Renewal { released: vec![(shard, epoch)], ..Renewal::default() });
     world.renew(2, Renewal { released: vec![(shard, epoch - 1)], ..Renewal::default() });
@@ -123,12 +124,12 @@ fn a_move_waits_for_its_owner_and_is_given_up_in_the_end() {
         world.renew(2, Renewal::default());
         world.run(200, &[3]);
     }
-    assert!(world.state.shards[usize::from(shard)].epoch > epoch, "given up, with a fresh epoch");
+    assert!(world.state.shards[usize::from(shard)].epoch > epoch, "the move is aborted with a new epoch");
 }
 
 #[test]
 fn a_newcomer_gets_what_has_no_load_at_once_and_the_rest_bit_by_bit() {
-    // Shards with a load; how many of all, and of those, the newcomer has three seconds later.
+    // (number of loaded shards, shards that the new node owns after three seconds, loaded shards among those)
     for (loads, all, busy) in [(10, 1_350..=1_700, 8..=10), (4_000, 128..=224, 128..=224)] {
         let mut world = World::new(2);
         world.run(300, &[2]);
@@ -141,7 +142,7 @@ fn a_newcomer_gets_what_has_no_load_at_once_and_the_rest_bit_by_bit() {
         let of = |shards: &[crate::state::Shard]| shards.iter().filter(|shard| shard.owner == 3).count();
         let has = (of(&world.state.shards[..]), of(&world.state.shards[..usize::from(loads)]));
         assert!(all.contains(&has.0) && busy.contains(&has.1), "{loads}: {has:?}");
-        // Each is a map that every server reads.
+        // Each command produces a map that every service reads.
         assert!(done.len() < 40, "{loads}: {} commands", done.len());
     }
 }
@@ -167,7 +168,7 @@ fn unfit_nodes_give_their_shards_away_while_others_are_fit() {
     assert_eq!(world.state.owned(3), 0);
     assert_eq!(world.leader.unfit(3), "the spool's disk is full");
     world.run(2_000, &[2, 3]);
-    assert!(world.state.owned(3) > 1_900, "fit again");
+    assert!(world.state.owned(3) > 1_900, "the node is healthy again");
 }
 
 #[test]
@@ -184,13 +185,13 @@ fn a_job_leaves_a_node_whose_worker_is_gone_for_long() {
         }
     };
     without(&mut world, UNFIT_MS / 2);
-    assert_eq!(world.state.jobs["purge"], job, "a restart is no reason");
+    assert_eq!(world.state.jobs["purge"], job, "a brief worker restart does not move the job");
     without(&mut world, UNFIT_MS);
     assert_eq!(world.state.jobs["purge"].node, other);
-    assert!(world.state.owned(job.node) > 1_900, "it has its shards all the same");
+    assert!(world.state.owned(job.node) > 1_900, "the node keeps its shards");
 }
 
-/// Lets time pass while node `id` says that a server is down and acknowledges nothing.
+/// Advances time while node `id` reports that a service is down and acknowledges no releases.
 fn stuck(world: &mut World, id: NodeId, ms: i64, others: &[NodeId]) -> Vec<Command> {
     let mut done = Vec::new();
     for _ in 0..ms / 100 {
@@ -213,7 +214,7 @@ fn an_unfit_node_that_does_not_release_loses_its_session() {
     let epochs: Vec<u64> = world.state.shards.iter().map(|shard| shard.epoch).collect();
     stuck(&mut world, 3, 20_000, &[2, 4]);
     let later: Vec<u64> = world.state.shards.iter().map(|shard| shard.epoch).collect();
-    assert_eq!(epochs, later, "up again it gets none, and nothing else moves");
+    assert_eq!(epochs, later, "the node gets no shards once it is up again, and nothing else moves");
     assert!(world.state.nodes[&3].live());
 }
 
@@ -225,7 +226,7 @@ fn an_unfit_leader_that_does_not_release_yields() {
     assert!(!world.leader.must_yield());
     stuck(&mut world, 2, UNFIT_MOVE_MS + 500, &[3, 4]);
     assert!(world.leader.must_yield());
-    assert!(world.state.owned(2) > 1_000, "nobody ends its session while it leads");
+    assert!(world.state.owned(2) > 1_000, "the leader's session cannot end while it leads");
 }
 
 #[test]
@@ -254,7 +255,7 @@ fn one_wrong_clock_moves_cluster_time_by_nothing() {
 fn the_death_of_the_leader_before_counts_from_its_last_grant() {
     let mut world = World::new(3);
     world.run(1_000, &[2, 3, 4]);
-    // Node 3 led before; this node asked for its last grant 900 ms before it was elected itself.
+    // Node 3 was the previous leader. This node requested its last grant 900 ms before it was elected.
     world.leader.follow(0, Some(world.now - 900));
     world.view.term = 2;
     world.view.predecessor = Some(3);
@@ -278,17 +279,17 @@ fn without_a_network_server_only_the_checks_move() {
     let mut world = World::new(3);
     world.duties = (2..5).map(|id| (id, Duties::default())).collect();
     let done = world.run(3_000, &[2, 3, 4]);
-    assert!(!writes_roles(&done), "where all can nothing is written: {done:?}");
+    assert!(!writes_roles(&done), "nothing is written while all nodes can run checks: {done:?}");
     let owned = world.state.owned(4);
     world.duties.insert(4, no_probe("network-server is down"));
-    assert!(!writes_roles(&world.run(UNFIT_MS - 100, &[2, 3, 4])), "it may come back");
+    assert!(!writes_roles(&world.run(UNFIT_MS - 100, &[2, 3, 4])), "the network server may still recover");
     let done = world.run(CALM_MS + 200, &[2, 3, 4]);
     assert_eq!((done.len(), world.state.owned(4), world.state.probed(4)), (1, owned, 0), "{done:?}");
-    assert!(world.run(20_000, &[2, 3, 4]).is_empty(), "and then it is quiet");
-    // One of those that stand in dies: whatever it did is done by another one from the same entry on.
+    assert!(world.run(20_000, &[2, 3, 4]).is_empty(), "no further commands follow");
+    // One of the substitute probers fails. The same entry reassigns all of its work.
     let done = world.run(1_800, &[2, 4]);
     assert_eq!((done.len(), world.state.owned(3), world.state.probed(2)), (1, 0, 4096), "{done:?}");
-    // A new leader has heard nobody yet.
+    // A new leader has not received any renewals yet.
     world.view.term = 2;
     world.view.elected_at_boot_ms = Some(world.now);
     assert!(!writes_roles(&world.run(150, &[])));
@@ -326,8 +327,9 @@ fn a_member_of_an_older_program_gets_no_entry_that_it_cannot_read() {
     world.duties = [(2, Duties::default()), (3, no_probe("network-server is down"))].into();
     let done = world.run(8_000, &[2, 3, 4]);
     assert!(!writes_roles(&done), "{done:?}");
-    assert_eq!(world.state.owned(3), 0, "its shards go, for only owners can run checks");
-    // Nor while it is away, nor during an update: it may come back as old as it was.
+    assert_eq!(world.state.owned(3), 0, "the shards move, because only owners can run checks");
+    // The same holds while the old member is offline and during an update, because it may return with its old
+    // version.
     world.run(5_000, &[2, 3]);
     assert!(!world.state.live(4) && world.state.roles == Default::default());
     world.duties.insert(4, Duties::default());
@@ -337,7 +339,7 @@ fn a_member_of_an_older_program_gets_no_entry_that_it_cannot_read() {
     world.state.apply(6_000, &Command::Update(update::Entry::Stop { why: String::new(), at_ms: 1 })).unwrap();
     let done = world.run(5_000, &[2, 3, 4]);
     assert!(writes_roles(&done) && world.state.owned(3) > 1_000 && world.state.probed(3) == 0, "{done:?}");
-    // From then on all know it, heard or not.
+    // After the first entry, all members are known to support roles, whether or not they report.
     world.run(3_000, &[2, 3]);
     assert!(world.leader.all_know_roles(&Now {
         boot_ms: world.now,
@@ -353,16 +355,16 @@ fn leases_say_what_the_oldest_program_can_read() {
     let of = |level| Duties { level, ..Duties::default() };
     world.duties = (2..5).map(|id| (id, of(1))).collect();
     let level = |world: &mut World, id| world.renew(id, Renewal::default()).level;
-    assert_eq!(level(&mut world, 2), 1, "a new leader has heard nobody else yet");
+    assert_eq!(level(&mut world, 2), 1, "a new leader has no reports from other nodes yet");
     world.duties.insert(4, of(0));
     world.run(500, &[2, 3, 4]);
     assert_eq!(level(&mut world, 3), 0);
     world.run(5_000, &[2, 3]);
-    assert!(!world.state.live(4) && level(&mut world, 3) == 0, "it may come back as old as it was");
+    assert!(!world.state.live(4) && level(&mut world, 3) == 0, "the node may return with its old version");
     world.duties.insert(4, of(1));
     world.run(500, &[2, 3, 4]);
     assert_eq!(level(&mut world, 3), 1);
-    // One that knows of no levels at all.
+    // A node whose version predates compatibility levels.
     world.duties.remove(&4);
     world.run(500, &[2, 3, 4]);
     assert_eq!(level(&mut world, 3), 0);
@@ -374,7 +376,7 @@ fn a_node_without_a_data_server_owns_only_what_nobody_else_can() {
     world.duties = (2..5).map(|id| (id, Duties { no_judge: id == 4, ..Duties::default() })).collect();
     world.run(3_000, &[2, 3, 4]);
     assert_eq!((world.state.owned(4), world.state.owned(2)), (0, 2048));
-    // The same by order: its shards go in order, and the jobs.
+    // The same when an operator disables the role: the shards leave by planned moves, and the jobs move too.
     let off = |node, role| {
         let roles = [role].into();
         Command::Roles(crate::state::roles::Change::Off { node, roles, bare: false })
@@ -387,9 +389,9 @@ fn a_node_without_a_data_server_owns_only_what_nobody_else_can() {
     assert_eq!(
         world.state.owned(2) + world.state.owned(4),
         4096,
-        "the last one died: better there than nowhere"
+        "after the last data server fails, any owner is better than none"
     );
-    // Switched off it runs no checks from the next entry on, and is asked for no release.
+    // With the role disabled, the node runs no checks from the next entry on, and needs to release nothing.
     world.run(1_000, &[2, 3, 4]);
     world.state.apply(6_000, &off(3, elpis_node_api::Role::NetworkServer)).unwrap();
     world.run(2_000, &[2, 3, 4]);

@@ -1,17 +1,19 @@
-//! Cluster time: a boot clock plus an offset that follows the wall clocks of the voters.
+//! Cluster time: the boot clock plus an offset that follows the voters' wall clocks.
 //!
-//! PURE. Slots and receive times are made of it, and a slot of the future shuts a module out until then: so no time is
-//! told before most clocks are known, and one that is far off moves it only when most agree with it.
+//! Pure. Slots and receive times use cluster time, and a slot in the future locks its module out until that
+//! time. Cluster time is therefore unavailable until a majority of the clocks is known, and a clock that is
+//! far off moves it only if a majority agrees with that clock.
 
 use crate::planted;
 
-/// Clocks so close agree; cluster time further from the middle of the clocks than this jumps.
+/// Clocks within this distance agree. If cluster time is further than this from the median clock, it is
+/// stepped instead of slewed.
 const AGREE_MS: i64 = 10_000;
-/// Most clocks are known but no majority agrees: so long a further one is waited for, then the earliest of the middle
-/// ones is taken.
+/// How long to wait for another clock when a majority of the clocks is known but no majority agrees. After
+/// that, the lower median is used.
 const UNCLEAR_MS: i64 = 5_000;
 
-/// The offset, as far as it is known.
+/// The offset of cluster time, once it is known.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ClusterTime {
     /// Cluster time minus boot time.
@@ -20,23 +22,23 @@ pub(super) struct ClusterTime {
 }
 
 impl ClusterTime {
-    /// What the leader before told.
+    /// Adopts the offset received from the previous leader.
     pub(super) fn follow(&mut self, offset_ms: i64) {
         *self = ClusterTime { offset_ms: Some(offset_ms), unclear_since: None };
     }
 
-    /// Unix milliseconds.
+    /// Returns cluster time in Unix milliseconds, if it is known.
     pub(super) fn at(&self, boot_ms: i64) -> Option<i64> {
         Some(boot_ms + self.offset_ms?)
     }
 
-    /// Takes what is known of the voters' wall clocks, each as its distance from the boot clock. Cluster time goes
-    /// towards their middle by a tenth of the time that passed, so it never goes backwards, and jumps only where a
-    /// majority of all voters agrees.
+    /// Updates the offset from the known wall clocks of the voters, each given as its offset from the boot
+    /// clock. Cluster time is slewed towards the median by a tenth of the elapsed time, so slewing never
+    /// moves it backwards. It is stepped only if a majority of all voters agrees.
     pub(super) fn keep(&mut self, mut clocks: Vec<i64>, voters: usize, boot_ms: i64, passed_ms: i64) {
         clocks.sort_unstable();
         let count = clocks.len();
-        // Few clocks decide nothing once there are others.
+        // Decide nothing until the clocks of a majority of the voters are known.
         if count * 2 <= voters {
             return;
         }
@@ -77,11 +79,11 @@ mod tests {
     #[test]
     fn a_clock_that_is_far_off_moves_nothing_however_early_it_is_heard() {
         for off in [YEAR, -YEAR] {
-            // A new leader has heard itself and one other, in both orders.
+            // A new leader knows its own clock and one other, in either order.
             assert_eq!(kept(Some(0), &[0, off], 3), Some(0));
             assert_eq!(kept(Some(0), &[off, 0, 0], 3), Some(0));
             assert_eq!(kept(Some(0), &[off, off, 0, 0, 0], 5), Some(0));
-            // Nobody has told the time yet: the one that is off leads, or is heard first.
+            // Cluster time is not set yet, and the node with the wrong clock is the leader or reports first.
             assert_eq!(kept(None, &[off], 3), None);
             assert_eq!(kept(None, &[off, 0], 3), None);
             assert_eq!(kept(None, &[off, 0, 0], 3), Some(0));
@@ -97,7 +99,7 @@ mod tests {
         assert_eq!(time.at(1_000), None);
         time.keep(vec![YEAR, 0], 3, 1_000 + UNCLEAR_MS, 50);
         assert_eq!(time.offset_ms, Some(0));
-        // The third says who was right.
+        // The third clock breaks the tie.
         time.keep(vec![YEAR, 0, YEAR], 3, 7_000, 50);
         assert_eq!(time.offset_ms, Some(YEAR));
     }
@@ -108,9 +110,9 @@ mod tests {
         assert_eq!(kept(Some(0), &[-1000, -1000, 0], 3), Some(-5));
         assert_eq!(kept(Some(0), &[3, 3, 3], 3), Some(3));
         assert_eq!(kept(Some(0), &[YEAR, YEAR, 0], 3), Some(YEAR));
-        // Even numbers: the middle one that is nearer.
+        // With an even number of clocks, the nearer of the two middle ones is used.
         assert_eq!(kept(Some(4), &[4, 2000], 3), Some(4));
-        // No two agree.
+        // No two clocks agree.
         assert_eq!(kept(Some(0), &[-YEAR, 20_000, YEAR], 3), Some(0));
     }
 }

@@ -1,6 +1,7 @@
-//! The leader's part in a change of the profile: its second half, and who starts anew when.
+//! The leader's part in a change of the timing profile: it proposes the second phase and schedules the node
+//! restarts.
 //!
-//! PURE. Rules and reasons are in [`crate::profile`].
+//! Pure. See [`crate::profile`] for the rules and their rationale.
 
 use super::{Leader, Now};
 use crate::profile::{self, Shown};
@@ -8,20 +9,20 @@ use crate::state::Command;
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Between two nodes that start anew: the first has to vote again.
+/// The pause between two node restarts, so that the first node can vote again.
 const PAUSE_MS: i64 = 5_000;
-/// A node that was told hears it again for so long: an answer may be lost.
+/// How long a restart instruction is repeated, because a response may be lost.
 const TOLD_MS: i64 = 2_000;
 
 impl Leader {
-    /// What the members have shown in this term.
+    /// Returns the profiles that the members have reported in this term.
     #[must_use]
     pub fn shown(&self, now: &Now<'_>) -> BTreeMap<NodeId, Shown> {
         let members = now.state.members().map(|(id, _)| id);
         members.filter_map(|id| Some((id, self.nodes.get(&id)?.shown?))).collect()
     }
 
-    /// The next half of a change of the profile, when its time has come.
+    /// Returns the command for the second phase of a profile change, if it is due.
     pub(super) fn profile(&mut self, now: &Now<'_>) -> Option<Command> {
         let agreed = &now.state.profile;
         let since = match self.step {
@@ -38,14 +39,15 @@ impl Leader {
         Some(Command::Profile(next))
     }
 
-    /// The live members that have to start anew to run with the profile.
+    /// Returns the live members that must restart to run with the agreed profile.
     fn waiting(&self, now: &Now<'_>) -> BTreeSet<NodeId> {
         let waiting = profile::waiting(&now.state.profile, &self.shown(now));
         waiting.into_iter().filter(|id| now.state.live(*id)).collect()
     }
 
-    /// Who is to start anew now: one after the other, while all that live are heard and a majority stays without it; the
-    /// leader itself only where it is alone, for it gives its leadership away first.
+    /// Returns the node that should restart now. Nodes restart one at a time, and only while all live nodes
+    /// are renewing and a quorum remains without the node. The leader picks itself only if it is the sole
+    /// voter; otherwise it transfers leadership first.
     pub fn turn(&mut self, now: &Now<'_>) -> Option<NodeId> {
         let waiting = self.waiting(now);
         let alone = now.view.voters == [self.me];
@@ -74,7 +76,7 @@ impl Leader {
         Some(next)
     }
 
-    /// Whether this leader should give its leadership away: it is the last that has to start anew.
+    /// Returns whether this leader should transfer leadership because it is the last node that must restart.
     #[must_use]
     pub fn hands_over(&self, now: &Now<'_>) -> bool {
         let last = self.turn.is_none_or(|(_, at)| now.boot_ms - at >= PAUSE_MS);

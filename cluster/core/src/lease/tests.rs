@@ -48,7 +48,7 @@ fn a_node_is_granted_only_in_its_session_and_when_it_has_caught_up() {
     assert!(granter.renew(3, &asks(1), Standing { up_index: 10, ..up(1) }, &view, 10_000).is_err());
     assert!(granter.renew(3, &asks(1), Standing { live: false, ..up(1) }, &view, 10_000).is_err());
     granter.ending(3, 1);
-    assert!(granter.renew(3, &asks(1), up(1), &view, 10_000).is_err(), "its end is proposed");
+    assert!(granter.renew(3, &asks(1), up(1), &view, 10_000).is_err(), "the end of the session has been proposed");
     assert!(granter.renew(3, &asks(2), up(2), &view, 10_000).is_ok());
 }
 
@@ -59,10 +59,10 @@ fn silence_ends_a_lease_after_the_wait_and_not_before() {
     granter.renew(3, &asks(1), up(1), &view, 10_100).unwrap();
     assert!(!granter.over(3, &view, 10_100 + 1550));
     assert!(granter.over(3, &view, 10_100 + 1551));
-    // One that never asked: counted from the election.
+    // For a node that never renewed, the wait starts at the election.
     assert!(!granter.over(4, &view, 11_550));
     assert!(granter.over(4, &view, 11_551));
-    // The predecessor's own lease came from its quorum: election_max is enough.
+    // The predecessor's own lease came from its quorum, so waiting for `election_max` is enough.
     let view = RaftView { predecessor: Some(4), ..view };
     assert!(!granter.over(4, &view, 10_650));
     assert!(granter.over(4, &view, 10_651));
@@ -81,7 +81,7 @@ fn a_node_that_asks_in_vain_is_not_dead_at_once() {
         view.last_quorum_acked_boot_ms = Some(now);
         granter.renew(3, &asks(1), Standing { up_index: 10, ..up(1) }, &view, now).unwrap_err();
     }
-    assert!(granter.over(3, &view, 17_000), "it never catches up");
+    assert!(granter.over(3, &view, 17_000), "the node never catches up");
 }
 
 #[test]
@@ -91,12 +91,12 @@ fn leading_replaces_what_was_granted() {
     let grant = Grant { version: VERSION, term: 3, session: 1, lease_ms: 1500, ..Grant::default() };
     assert!(holder.granted(10_000, &grant, &follower));
     assert_eq!(holder.lease(&follower, Some(1)).until_boot_ms, 11_450);
-    assert_eq!(holder.lease(&follower, Some(2)), Held::default(), "a session that is over");
-    assert!(!holder.granted(10_100, &Grant { term: 2, ..grant.clone() }, &follower), "an older term");
+    assert_eq!(holder.lease(&follower, Some(2)), Held::default(), "the session has ended");
+    assert!(!holder.granted(10_100, &Grant { term: 2, ..grant.clone() }, &follower), "the grant is from an older term");
     let leader = leading(4, 10_200, 10_210);
     assert_eq!(holder.lease(&leader, Some(1)).until_boot_ms, 10_210 + 550);
     assert!(!holder.granted(10_300, &Grant { term: 4, ..grant }, &leader));
-    // Deposed: what its quorum gave runs out by itself.
+    // After the node is deposed, the lease from its quorum expires on its own.
     let deposed = RaftView { term: 5, ..RaftView::default() };
     assert_eq!(holder.lease(&deposed, Some(1)).until_boot_ms, 10_760);
     let failed = RaftView { failed: Some("disk".into()), ..deposed };
@@ -104,8 +104,9 @@ fn leading_replaces_what_was_granted() {
 }
 
 proptest! {
-    /// Whatever the delays and the rates of the clocks (500 ppm), a lease is over at its holder before the leader
-    /// says so; also while the claim changes up and down below the leader's patience.
+    /// For any delays and clock rates (within 500 ppm), a lease ends at its holder before the leader declares
+    /// it expired. This also holds while the lease validity rises and falls within the leader's election
+    /// delay.
     #[test]
     fn the_holder_stops_first(
         start in 0i64..1_000_000,
@@ -116,7 +117,7 @@ proptest! {
         claims in proptest::collection::vec(proptest::sample::select(Profile::ALL.to_vec()), 30),
         patience in proptest::sample::select(Profile::ALL.to_vec()),
     ) {
-        // True time runs with the leader's clock; the holder's differs by a rate and an offset.
+        // The leader's clock is the reference. The holder's clock differs in rate and offset.
         let holders = |at: i64| 77_000 + at + at * ppm / 1_000_000;
         let patience_of = LeaseTimings::of(patience);
         let (mut granter, mut holder) = (Granter::new(patience_of), Holder::new(patience_of));
@@ -142,29 +143,31 @@ proptest! {
     }
 }
 
-/// Found by the simulator: it was declared over again 50 ms after each `NodeUp`, for ever.
+/// Regression test from the simulator: the lease was declared expired 50 ms after every `NodeUp`, in an
+/// endless loop.
 #[test]
 fn a_node_that_came_up_has_time_to_ask_for_its_first_grant() {
     let mut granter = Granter::new(LAN);
     let view = leading(3, 10_000, 99_950);
-    // Known by its questions only, long after the election.
+    // The leader knows the node only from its renewals, long after the election.
     assert!(granter.renew(3, &asks(1), Standing { live: false, ..up(1) }, &view, 100_000).is_err());
     granter.live(3, 1, 100_050);
     assert!(!granter.over(3, &view, 100_100));
     granter.live(3, 1, 100_150);
     granter.renew(3, &asks(9), up(1), &leading(3, 10_000, 106_290), 106_300).unwrap_err();
-    assert!(granter.over(3, &view, 106_300), "it asks but cannot be granted one, for too long");
+    assert!(granter.over(3, &view, 106_300), "the node has renewed without a grant for too long");
     granter.looked();
     granter.live(3, 2, 106_300);
     assert!(!granter.over(3, &view, 106_350));
-    // Its questions come late: seen on a slow machine, eleven sessions in ten seconds.
+    // The node's renewals arrive late. On a slow machine, this once caused eleven sessions in ten seconds.
     let over = 106_300 + LAN.expired_after_ms();
     assert!(!granter.over(3, &view, 107_200) && !granter.over(3, &view, over));
-    assert!(granter.over(3, &view, over + 1), "and it dies as everybody else");
+    assert!(granter.over(3, &view, over + 1), "after the grace period the lease expires as usual");
     granter.live(3, 3, 110_000);
     granter.ending(3, 3);
-    assert!(granter.over(3, &view, 110_050), "one that must go is not waited for");
-    // Whoever was live at the election is not waited for either, however late the leader looks first.
+    assert!(granter.over(3, &view, 110_050), "a session that is ending gets no grace period");
+    // A node that was live at the election gets no grace period either, however late the leader first
+    // registers it.
     let mut late = Granter::new(LAN);
     late.in_term(3);
     late.live(3, 1, 14_000);
@@ -172,7 +175,8 @@ fn a_node_that_came_up_has_time_to_ask_for_its_first_grant() {
     assert!(late.over(3, &view, 14_050));
 }
 
-/// Found by the simulator: openraft lets two lead one term, the later one with the higher id.
+/// Regression test from the simulator: openraft allows two leaders in one term, and the later one has the
+/// higher ID.
 #[test]
 fn a_grant_of_the_deposed_leader_of_the_same_term_is_not_taken() {
     let mut holder = Holder::new(LAN);
@@ -180,6 +184,6 @@ fn a_grant_of_the_deposed_leader_of_the_same_term_is_not_taken() {
     let grant = |leader| Grant { term: 3, leader, session: 1, lease_ms: 1500, ..Grant::default() };
     assert!(holder.granted(1000, &grant(5), &view(5)));
     assert!(!holder.granted(2000, &grant(2), &view(5)));
-    assert!(!holder.granted(2000, &grant(2), &view(2)), "it has heard of the later one");
+    assert!(!holder.granted(2000, &grant(2), &view(2)), "the holder already knows the later leader");
     assert!(holder.granted(2000, &grant(5), &view(5)));
 }

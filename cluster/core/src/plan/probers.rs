@@ -1,4 +1,4 @@
-//! Who runs the checks of a shard: its owner where that can, else somebody who can.
+//! Chooses the prober of each shard: the owner if it can run checks, and otherwise a node that can.
 
 use super::{Knowledge, even};
 use crate::state::ClusterState;
@@ -6,23 +6,25 @@ use crate::state::roles::Change;
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The fullest prober has more than this share of the mean before it is relieved.
+/// Probers are rebalanced when the highest load exceeds the mean by more than this factor.
 const UNEVEN: f32 = 1.25;
-/// Shards that change their prober at once for evenness alone.
+/// The maximum number of shards that change their prober in one rebalancing step.
 const AT_ONCE: usize = 512;
 
-/// Who can run checks. Who is in neither set stumbles, or was not heard yet: it keeps what it has and gets nothing.
+/// Which nodes can run checks. A node in neither set has only just started failing or has not reported yet.
+/// It keeps its current shards and gets no new ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probing {
     pub can: BTreeSet<NodeId>,
-    /// They have said so for long enough, or do without the role.
+    /// The nodes that have reported for long enough that they cannot run checks, or that have the role
+    /// disabled.
     pub cannot: BTreeSet<NodeId>,
-    /// The loads of all shards are known by now.
+    /// Whether the loads of all shards are known by now.
     pub loads_known: bool,
 }
 
 impl Knowledge {
-    /// The next change of who runs whose checks; `None` = all is as it should be.
+    /// Returns the next change of probers, or `None` if none is needed.
     #[must_use]
     pub fn probers(&self, state: &ClusterState) -> Option<Change> {
         let probing = self.probing.as_ref()?;
@@ -37,7 +39,7 @@ impl Knowledge {
         let all_drain = staying.is_empty();
         let targets = if all_drain { able } else { staying };
         let drains = |id: NodeId| state.nodes.get(&id).is_some_and(|node| node.draining);
-        // Who needs no other place; `None` = somebody else has to do it.
+        // Returns the prober of a shard that needs no placement, or `None` if another node must take over.
         let next = |owner: NodeId, prober: NodeId| {
             if probing.can.contains(&owner) {
                 return Some(owner);
@@ -83,7 +85,8 @@ mod tests {
     use crate::state::{Command, NodeState};
     use proptest::prelude::*;
 
-    /// So many nodes from 2 on that share the shards, and who of them can run checks or cannot.
+    /// Returns a cluster of `nodes` nodes, with IDs from 2, that share the shards, and the input that says
+    /// which can and cannot run checks.
     fn world(nodes: u64, can: &[NodeId], cannot: &[NodeId]) -> (ClusterState, Knowledge) {
         let mut state = live(nodes);
         let shards = Knowledge::default().orphans(&state);
@@ -97,7 +100,7 @@ mod tests {
         Knowledge { probing: Some(probing), ..Knowledge::default() }
     }
 
-    /// Carries the next change out; how many shards changed their prober.
+    /// Applies the next change and returns the number of shards that changed their prober.
     fn step(state: &mut ClusterState, know: &Knowledge) -> usize {
         let Some(change) = know.probers(state) else { return 0 };
         let Change::Probers { shards } = &change else { panic!("{change}") };
@@ -110,13 +113,13 @@ mod tests {
     fn where_all_can_nothing_is_written() {
         let (state, know) = world(3, &[2, 3, 4], &[]);
         assert_eq!(know.probers(&state), None);
-        // Nor where one was not heard yet, nor where some member could not read it.
+        // Nothing is written either if a node has not reported yet, or if a member could not read the entry.
         assert_eq!(knowing(&[2], &[]).probers(&state), None);
         assert_eq!(Knowledge::default().probers(&state), None);
         assert_eq!(
             knowing(&[], &[2, 3, 4]).probers(&state),
             None,
-            "nobody can: it would be no better elsewhere"
+            "no node can run checks, so moving them would not help"
         );
     }
 
@@ -125,13 +128,13 @@ mod tests {
         let (mut state, know) = world(3, &[2, 3], &[4]);
         let (own, theirs) = (state.owned(2), state.owned(4));
         assert_eq!(step(&mut state, &know), theirs);
-        assert_eq!((state.probed(4), state.owned(4)), (0, theirs), "its shards stay");
+        assert_eq!((state.probed(4), state.owned(4)), (0, theirs), "the node keeps its shards");
         assert!(state.probed(2).abs_diff(state.probed(3)) <= own / 10);
-        assert_eq!(step(&mut state, &know), 0, "calm is calm");
-        // A new leader has heard nobody: nothing changes. Nor while the owner only stumbles.
+        assert_eq!(step(&mut state, &know), 0, "a stable placement does not change");
+        // Nothing changes while a new leader has no reports, or while the owner is in neither set.
         assert_eq!(step(&mut state, &knowing(&[], &[])), 0);
         assert_eq!(step(&mut state, &knowing(&[2, 3], &[])), 0);
-        // The second one cannot any more, either.
+        // A second node becomes unable to run checks.
         assert_eq!(step(&mut state, &knowing(&[2], &[3, 4])), state.owned(3) + state.owned(4) - 683);
         assert_eq!(state.probed(2), 4096);
         assert_eq!(step(&mut state, &knowing(&[2, 3, 4], &[])), state.owned(3) + state.owned(4));
@@ -140,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_prober_that_dies_or_drains_is_replaced() {
-        // Node 2 owns all; 3 and 4 only probe.
+        // Node 2 owns all shards. Nodes 3 and 4 only run checks.
         let mut state = live(3);
         state.apply(200, &Command::Assign { shards: (0..4096).map(|shard| (shard, 2)).collect() }).unwrap();
         let know = knowing(&[3, 4], &[2]);
@@ -150,7 +153,7 @@ mod tests {
         state.apply(300, &over).unwrap();
         assert_eq!(step(&mut state, &know), 2048);
         assert_eq!(state.probed(4), 4096);
-        // It comes back: half is enough, in bounded steps.
+        // Node 3 returns and takes over about half of the checks, in bounded steps.
         state.apply(400, &Command::NodeUp { node: 3, session: 2 }).unwrap();
         let mut steps = Vec::new();
         while let moved @ 1.. = step(&mut state, &know) {
@@ -161,15 +164,16 @@ mod tests {
         state.apply(500, &Command::Drain { node: 4 }).unwrap();
         step(&mut state, &know);
         assert_eq!(state.probed(3), 4096);
-        // All of them drain: somebody has to do it.
+        // All probers are draining, but one of them still has to run the checks.
         state.apply(600, &Command::Drain { node: 3 }).unwrap();
         assert_eq!(step(&mut state, &know), 0);
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
-        /// Whoever can, drains, or is dead: after one step every shard of a live owner has one live prober that can, if there
-        /// is one, and its owner where that can. A few more only even it out.
+        /// For any mix of capable, draining and dead nodes, one step gives every shard with a live owner a
+        /// live, capable prober if one exists, and that prober is the owner if the owner is capable. A few
+        /// further steps only rebalance.
         #[test]
         fn every_shard_is_probed(steps in prop::collection::vec(prop::collection::vec(0u8..8, 4), 1..6)) {
             let (mut state, _) = world(4, &[], &[]);
@@ -192,7 +196,7 @@ mod tests {
                 let mut more = 0;
                 while step(&mut state, &know) > 0 {
                     more += 1;
-                    prop_assert!(more < 12, "it never rests");
+                    prop_assert!(more < 12, "the placement never settles");
                 }
             }
         }

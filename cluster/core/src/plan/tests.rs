@@ -43,12 +43,12 @@ fn a_new_node_gets_its_share_and_no_more_moves_than_that() {
     let mut with = cluster(4);
     with.shards.clone_from(&state.shards);
     state = with;
-    assert!(know.skew(&state).1, "one has next to nothing");
+    assert!(know.skew(&state).1, "the new node has almost no load");
     let moves = know.balance(&state, 4096);
     assert!(moves.len() <= 4096 / 4 + 4096 / 20, "{}", moves.len());
     finish(&mut state, 300, moves);
     assert!(know.skew(&state).0 <= 1.05);
-    assert!(know.balance(&state, 4096).is_empty(), "calm is calm");
+    assert!(know.balance(&state, 4096).is_empty(), "a balanced cluster needs no moves");
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn who_drains_or_cannot_work_loses_all_and_gets_none() {
     let moves = know.leaving(&state, 10);
     assert_eq!(moves.len(), 10);
     assert!(moves.iter().all(|(_, to)| *to == 4));
-    // With nobody fit, nothing moves: it would be no better elsewhere.
+    // If no node is healthy, nothing moves, because moving would not help.
     know.unfit.extend([2, 4]);
     assert!(know.leaving(&state, 4096).is_empty());
 }
@@ -94,7 +94,7 @@ fn jobs_follow_the_living() {
     assert_eq!(state.jobs["purge"].epoch, 2);
 }
 
-/// Loads of the fullest node, of the mean node, of the largest shard once all moves are done.
+/// Rebalances, then returns the highest node load, the mean node load and the load of the largest shard.
 fn evened(nodes: u64, seeds: &[f32]) -> (f32, f32, f32) {
     let loads: BTreeMap<u16, f32> =
         seeds.iter().zip(0u16..).map(|(load, n)| (n.wrapping_mul(2671) % 4096, *load)).collect();
@@ -110,7 +110,7 @@ fn evened(nodes: u64, seeds: &[f32]) -> (f32, f32, f32) {
     (loads.values().copied().fold(0.0, f32::max), mean, largest)
 }
 
-/// Two large shards on one node, each more than half of what it has above the emptiest.
+/// One node has two large shards, each more than half of its gap to the least-loaded node.
 #[test]
 fn two_large_shards_part() {
     let (most, mean, largest) = evened(4, &[87.245_97, 26.424_036, 0.0, 52.397_6, 38.410_374, 89.511_536]);
@@ -119,7 +119,8 @@ fn two_large_shards_part() {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
-    /// Loads however uneven: the fullest node ends near the mean, or has one shard too large to help.
+    /// For any loads, the most-loaded node ends up near the mean, or exceeds it by no more than one large
+    /// shard.
     #[test]
     fn any_loads_are_evened_out(nodes in 2u64..9, seeds in prop::collection::vec(0.0f32..100.0, 1..200)) {
         let (most, mean, largest) = evened(nodes, &seeds);
@@ -132,17 +133,17 @@ fn an_address_is_held_where_it_can_be() {
     let mut state = cluster(3);
     let name = ["address/10.0.0.50".to_owned()];
     let mut know = Knowledge::default();
-    assert!(know.jobs(&state, &name).is_empty(), "nobody can");
+    assert!(know.jobs(&state, &name).is_empty(), "no node can hold the virtual IP");
     know.keepers = [3].into();
     let place = know.jobs(&state, &name);
     assert_eq!(place, [Command::SetJob { name: name[0].clone(), node: 3 }]);
     state.apply(300, &place[0]).unwrap();
     know.keepers = [2, 3, 4].into();
-    assert!(know.jobs(&state, &name).is_empty(), "it stays");
+    assert!(know.jobs(&state, &name).is_empty(), "the virtual IP stays on its node");
     know.keepers = [2].into();
     assert_eq!(know.jobs(&state, &name), [Command::SetJob { name: name[0].clone(), node: 2 }]);
     know.keepers.clear();
-    assert!(know.jobs(&state, &name).is_empty(), "nobody can: it stays");
+    assert!(know.jobs(&state, &name).is_empty(), "the virtual IP stays if no node can hold it");
 }
 
 #[test]
@@ -156,7 +157,7 @@ fn a_job_runs_where_a_worker_runs() {
     let idle = |nodes: &[u64]| Knowledge { idle: nodes.iter().copied().collect(), ..Knowledge::default() };
     assert_eq!(placed(&idle(&[2, 4]), &state), Some(3));
     state.apply(300, &Command::SetJob { name: name[0].clone(), node: 3 }).unwrap();
-    assert_eq!(placed(&idle(&[2, 4]), &state), None, "it stays");
+    assert_eq!(placed(&idle(&[2, 4]), &state), None, "the job stays on its node");
     assert_eq!(placed(&idle(&[2, 3]), &state), Some(4));
-    assert_eq!(placed(&idle(&[2, 3, 4]), &state), None, "no worker anywhere: it stays");
+    assert_eq!(placed(&idle(&[2, 3, 4]), &state), None, "the job stays if no node has a worker");
 }

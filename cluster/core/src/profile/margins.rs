@@ -1,51 +1,53 @@
-//! How much room a machine leaves: how late it wakes, how long its disk takes, how far the master is.
+//! A machine's timing headroom: its scheduling stalls, its disk latency and its round-trip time to the
+//! master.
 //!
-//! PURE: [`Gauge`] is given what was measured and when; nothing here has a clock. The limits are fractions of the shortest
-//! election time-out of a profile (300, 500, 1,000 ms), because that is what a heartbeat, its way, the write of a log entry
-//! and every stall have to fit into together:
+//! Pure. [`LatencyRecorder`] receives each measurement with its time and reads no clock. The limits are
+//! fractions of a profile's shortest election timeout (300, 500 or 1,000 ms), because a heartbeat, its
+//! network delay, the write of a log entry and any stall must all fit into that timeout together:
 //!
-//! | what | times | lan | safe | metro |
+//! | measurement | divisor | lan | safe | metro |
 //! |---|---|---|---|---|
-//! | the third longest stall | 1 | 300 ms | 500 ms | 1,000 ms |
-//! | stall, 999 of 1,000 | 3 | 100 ms | 166 ms | 333 ms |
-//! | a write that is on the disk (fdatasync), 99 of 100 | 10 | 30 ms | 50 ms | 100 ms |
-//! | a TLS handshake with itself, 9 of 10: how quick its processors are | 15 | 20 ms | 33 ms | 66 ms |
-//! | round trip to the master, 99 of 100 | 20 | 15 ms | 25 ms | 50 ms |
+//! | third-longest stall | 1 | 300 ms | 500 ms | 1,000 ms |
+//! | stall, p99.9 | 3 | 100 ms | 166 ms | 333 ms |
+//! | disk write with fdatasync, p99 | 10 | 30 ms | 50 ms | 100 ms |
+//! | local TLS handshake (a measure of CPU speed), p90 | 15 | 20 ms | 33 ms | 66 ms |
+//! | round trip to the master, p99 | 20 | 15 ms | 25 ms | 50 ms |
 //!
-//! Of few values the worst counts: of the seconds before a cluster is made, each stall. And a machine that does nothing yet
-//! shows its best side: for the choice at that moment ([`Margins::first_choice`]) all counts twice.
+//! With few samples, a percentile is the worst sample, so every stall counts in the seconds before a cluster
+//! is created. An idle machine also looks faster than it will be under load, so the choice made at that point
+//! ([`LatencyStats::initial_profile`]) doubles all measurements.
 
 use super::Profile;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// Upper ends of the buckets, in milliseconds; the last takes all above.
+/// The upper bounds of the buckets, in milliseconds. The last bucket also holds all larger values.
 const ENDS_MS: [u32; 26] = [
     1, 2, 3, 4, 5, 7, 10, 15, 20, 25, 30, 40, 50, 75, 100, 130, 166, 200, 250, 300, 333, 400, 500, 750, 1000,
     2000,
 ];
-/// What is remembered: so many slots of so long.
+/// The number of time windows that are kept, and the length of each.
 const SLOTS: usize = 13;
 const SLOT_MS: i64 = 10 * 60 * 1000;
-/// Fewer round trips say little: the first of them are of new connections.
+/// The minimum number of round trips for a meaningful result, because the first ones are on new connections.
 const TRIPS: u32 = 500;
-/// Stalls so rare harm nobody.
+/// The number of stalls that is rare enough to be harmless.
 const RARE: u32 = 2;
 
-/// What is measured.
+/// The kind of latency that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum What {
-    /// How late a sleep of some milliseconds ended.
+    /// How late a sleep of a few milliseconds ended.
     Stall,
-    /// A small write until it is on the disk.
+    /// The time for a small write to reach the disk.
     Sync,
-    /// From a question to the master until its answer.
+    /// The time from a request to the master until its response.
     Trip,
-    /// A handshake as between two nodes, both of its sides here.
+    /// The time for a node-to-node TLS handshake, with both sides on this machine.
     Greet,
 }
 
-/// Counts of values.
+/// A latency histogram.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Histogram {
     counts: [u32; ENDS_MS.len()],
@@ -63,12 +65,12 @@ impl Histogram {
         self.counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The value that all but this share do not exceed.
+    /// Returns the value that only one in `share` samples exceeds.
     fn but_one_in(&self, share: u32) -> u32 {
         self.all_but(self.count() / share)
     }
 
-    /// The value that all but so many do not exceed, rounded up to the end of its bucket.
+    /// Returns the value that at most `allowed` samples exceed, rounded up to the upper bound of its bucket.
     fn all_but(&self, allowed: u32) -> u32 {
         let mut above = 0u32;
         for (at, (count, end)) in self.counts.iter().zip(ENDS_MS).enumerate().rev() {
@@ -88,14 +90,14 @@ struct Slot {
     of: [Histogram; 4],
 }
 
-/// The last two hours of one machine.
+/// One machine's latencies over the last two hours.
 #[derive(Clone, Debug, Default)]
 pub struct Gauge {
     slots: VecDeque<Slot>,
 }
 
 impl Gauge {
-    /// Takes a value; `now_ms` only grows.
+    /// Records a sample. `now_ms` must not decrease.
     pub fn add(&mut self, now_ms: i64, what: What, ms: i64) {
         if self.slots.back().is_none_or(|slot| now_ms - slot.begin_ms >= SLOT_MS) {
             self.slots.push_back(Slot { begin_ms: now_ms, ..Slot::default() });
@@ -108,7 +110,7 @@ impl Gauge {
         }
     }
 
-    /// What was measured, all in all.
+    /// Returns a summary of the recorded samples.
     #[must_use]
     pub fn margins(&self, now_ms: i64) -> Margins {
         let mut all = [const { None }; 4];
@@ -136,14 +138,14 @@ impl Gauge {
     }
 }
 
-/// What a machine left over the time it was measured for. `None` = too few values.
+/// A summary of a machine's latencies over the measured period. `None` means that there are too few samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Margins {
-    /// For how long it was measured.
+    /// The length of the measured period.
     pub seconds: u32,
     pub stall_max_ms: u32,
-    /// All but two stalls were no longer.
+    /// The third-longest stall.
     pub stall_third_ms: u32,
     pub stall_p999_ms: u32,
     pub sync_p99_ms: Option<u32>,
@@ -151,7 +153,7 @@ pub struct Margins {
     pub trip_p99_ms: Option<u32>,
 }
 
-/// A value that is above the limit of a profile.
+/// A measurement that exceeds the limit of a profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Excess {
     pub what: &'static str,
@@ -160,16 +162,16 @@ pub struct Excess {
 }
 
 impl Margins {
-    /// What does not fit a profile.
+    /// Returns the measurements that exceed the limits of `profile`.
     #[must_use]
     pub fn excesses(&self, profile: Profile) -> Vec<Excess> {
         let shortest = u32::try_from(profile.timings().election_min_ms).unwrap_or(u32::MAX);
         [
-            ("its third longest stall", Some(self.stall_third_ms), 1),
-            ("one stall in 1,000", Some(self.stall_p999_ms), 3),
-            ("one write to its disk in 100", self.sync_p99_ms, 10),
-            ("one TLS handshake in 10", self.greet_p90_ms, 15),
-            ("one round trip to the master in 100", self.trip_p99_ms, 20),
+            ("the third-longest stall", Some(self.stall_third_ms), 1),
+            ("the p99.9 stall", Some(self.stall_p999_ms), 3),
+            ("the p99 disk write", self.sync_p99_ms, 10),
+            ("the p90 TLS handshake", self.greet_p90_ms, 15),
+            ("the p99 round trip to the master", self.trip_p99_ms, 20),
         ]
         .into_iter()
         .filter_map(|(what, ms, times)| {
@@ -179,19 +181,19 @@ impl Margins {
         .collect()
     }
 
-    /// The quickest profile that fits; the slowest where none does.
+    /// Returns the fastest profile whose limits are met, or the slowest profile if there is none.
     #[must_use]
     pub fn choice(&self) -> Profile {
         Profile::ALL.into_iter().find(|profile| self.excesses(*profile).is_empty()).unwrap_or(Profile::Metro)
     }
 
-    /// The profile of a cluster that is made now, before the machine has any work.
+    /// Returns the profile for a cluster that is created now, while the machine is still idle.
     #[must_use]
     pub fn first_choice(&self) -> Profile {
         self.twice().choice()
     }
 
-    /// With everything twice as slow.
+    /// Returns a copy with all latencies doubled.
     fn twice(&self) -> Margins {
         Margins {
             stall_max_ms: self.stall_max_ms.saturating_mul(2),
@@ -204,13 +206,14 @@ impl Margins {
         }
     }
 
-    /// In words, what does not fit a profile; `None` = all fits.
+    /// Describes the measurements that exceed the limits of `profile`. Returns `None` if all are within the
+    /// limits.
     #[must_use]
     pub fn against(&self, profile: Profile) -> Option<String> {
         let words: Vec<String> = self
             .excesses(profile)
             .iter()
-            .map(|excess| format!("{} took {} ms, {} are allowed", excess.what, excess.ms, excess.limit_ms))
+            .map(|excess| format!("{} took {} ms (limit {} ms)", excess.what, excess.ms, excess.limit_ms))
             .collect();
         (!words.is_empty()).then(|| words.join("; "))
     }

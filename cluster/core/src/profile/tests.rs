@@ -29,13 +29,13 @@ fn slower_waits_for_every_member_and_all_of_raft() {
         super::next(&agreed, shown, &members, &set(raft), 1 << 40)
     };
     let ready = all(&[2, 3, 4], Metro, 2);
-    assert_eq!(next(&all(&[2, 3], Metro, 2), &[2, 3, 4]), None, "one is away");
-    assert_eq!(next(&all(&[2, 3, 4], Lan, 2), &[2, 3, 4]), None, "they have kept it and run with the old");
-    assert_eq!(next(&all(&[2, 3, 4], Metro, 1), &[2, 3, 4]), None, "of another step");
-    assert_eq!(next(&ready, &[2, 3, 4, 9]), None, "one that was removed votes still");
+    assert_eq!(next(&all(&[2, 3], Metro, 2), &[2, 3, 4]), None, "one member is offline");
+    assert_eq!(next(&all(&[2, 3, 4], Lan, 2), &[2, 3, 4]), None, "the members saved the profile but still run with the old one");
+    assert_eq!(next(&all(&[2, 3, 4], Metro, 1), &[2, 3, 4]), None, "the reports are for another step");
+    assert_eq!(next(&ready, &[2, 3, 4, 9]), None, "a removed node is still a voter");
     let claim = next(&ready, &[2, 3, 4]).unwrap();
     assert_eq!(claim, Change::Claim { step: 2, heard: set(&[2, 3, 4]) });
-    // Somebody was admitted before this entry.
+    // Another node was admitted before this entry.
     assert!(!agreed.apply(&claim, &set(&[2, 3, 4, 7])));
     assert!(agreed.apply(&claim, &members) && agreed.settled() && agreed.step == 3);
     assert!(!agreed.apply(&claim, &members), "twice");
@@ -48,13 +48,13 @@ fn quicker_claims_less_at_once_and_waits_for_the_longest_lease() {
     let members = set(&[2, 3, 4]);
     assert!(agreed.apply(&Change::Wanted(Lan), &members));
     assert_eq!((agreed.claim, agreed.patience), (Lan, Metro));
-    // Nobody has shown anything: a member that is away is not waited for.
+    // No member has reported, but a change to a faster profile does not wait for members.
     let next = |ms| super::next(&agreed, &BTreeMap::new(), &members, &members, ms);
     assert_eq!(next(4_052), None);
     let patience = next(4_053).unwrap();
     assert_eq!(patience, Change::Patience { step: 2 });
     let mut later = agreed;
-    assert!(later.apply(&Change::Wanted(Metro), &members), "ordered back meanwhile");
+    assert!(later.apply(&Change::Wanted(Metro), &members), "the change is reverted in the meantime");
     assert!(!later.apply(&patience, &members));
     assert!(agreed.apply(&patience, &members) && agreed.settled());
     assert_eq!(super::waiting(&agreed, &all(&[2, 3], Metro, 3)), set(&[2, 3]));
@@ -63,10 +63,10 @@ fn quicker_claims_less_at_once_and_waits_for_the_longest_lease() {
 #[test]
 fn a_cluster_of_before_claims_the_least_until_all_have_shown_what_they_run_with() {
     let mut agreed = Agreed::default();
-    assert_eq!((agreed.claims(Lan), agreed.claims(Metro)), (Lan, Metro), "as each was started");
+    assert_eq!((agreed.claims(Lan), agreed.claims(Metro)), (Lan, Metro), "each node uses the profile it was started with");
     assert!(agreed.apply(&Change::Wanted(Metro), &set(&[2])));
     assert_eq!((agreed.claim, agreed.patience), (Lan, Metro));
-    assert!(!agreed.apply(&Change::Formed(Safe), &set(&[])), "it was made long ago");
+    assert!(!agreed.apply(&Change::Formed(Safe), &set(&[])), "the cluster already exists");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn an_old_state_does_not_take_what_was_shown_back() {
     agreed.apply(&Change::Wanted(Metro), &members);
     let kept = Kept::after(None, &agreed);
     assert_eq!(kept, Some(Kept { patience: Metro, step: 2 }));
-    assert_eq!(Kept::after(kept, &old), None, "it started from an older snapshot");
+    assert_eq!(Kept::after(kept, &old), None, "the node started from an older snapshot");
     assert_eq!(Kept::after(kept, &agreed), None);
 }
 
@@ -91,15 +91,16 @@ fn nodes_that_could_hurt_each_other_refuse_to_meet() {
     };
     let table = [
         (hello(Lan, Lan, 1), hello(Lan, Lan, 1), false),
-        // Slower: some run with the new patience already.
+        // Change to a slower profile: some nodes already run with the new election delay.
         (hello(Metro, Lan, 2), hello(Lan, Lan, 2), false),
         (hello(Metro, Lan, 2), hello(Lan, Lan, 1), false),
-        // Quicker: one was away while the others changed; its claim does not count any more.
+        // Change to a faster profile: one node was offline during the change, so its lease validity is
+        // obsolete.
         (hello(Lan, Lan, 4), hello(Metro, Metro, 1), false),
         (hello(Metro, Lan, 3), hello(Metro, Metro, 2), false),
-        // A data folder of before the change was put back.
+        // A data directory from before the change was restored.
         (hello(Metro, Metro, 3), hello(Lan, Lan, 1), true),
-        // Started by hand with different profiles.
+        // The nodes were started manually with different profiles.
         (hello(Metro, Metro, 0), hello(Lan, Lan, 0), true),
         (hello(Safe, Lan, 1), hello(Lan, Lan, 0), false),
     ];
@@ -110,13 +111,14 @@ fn nodes_that_could_hurt_each_other_refuse_to_meet() {
     assert!(why.contains("reset node 3"), "{why}");
 }
 
-/// A member with its disk, its state and its process. The log is one list; a member has applied a part of it.
+/// A member with its disk, state and process. There is a single log, of which each member has applied a
+/// prefix.
 #[derive(Clone, Debug)]
 struct Member {
     applied: usize,
     kept: Option<Kept>,
     runs: Profile,
-    /// What the leader of now heard of it last.
+    /// The member's last report to the current leader.
     shown: Option<Shown>,
 }
 
@@ -127,12 +129,12 @@ enum Act {
     Apply(usize),
     Keep(usize),
     Show(usize),
-    /// Its process ends and starts, with a state that is older by so many entries.
+    /// The member restarts with a state that is older by the given number of entries.
     Restart(usize, usize),
-    /// The leader proposes what is due.
+    /// The leader proposes the change that is due.
     Lead,
     Pass,
-    /// Another one leads: nothing is remembered.
+    /// A new leader is elected, which has no reports yet.
     Elect,
     Join,
 }
@@ -156,12 +158,12 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-    /// Whatever comes in between: the claim of a leader, which has applied all, never exceeds the patience of a member;
-    /// where all goes on, the change comes to its end.
+    /// For any interleaving of events, the lease validity of a leader that has applied all entries never
+    /// exceeds a member's election delay. If all nodes keep making progress, the change completes.
     #[test]
     fn no_claim_exceeds_any_patience(begin in select(Profile::ALL.to_vec()), acts in acts()) {
         let mut agreed = formed(begin);
-        // What the state says after each entry.
+        // The state after each entry.
         let mut history = vec![agreed];
         let fresh = |agreed: &Agreed, applied| Member {
             applied, kept: Some(Kept { patience: agreed.patience, step: agreed.step }), runs: agreed.patience, shown: None,
@@ -213,7 +215,7 @@ proptest! {
             }
             for member in &members {
                 prop_assert!(agreed.claim <= member.runs, "{act:?}: {agreed:?} with {member:?}");
-                // Nor with what it would start with.
+                // The same holds for the election delay that the member would restart with.
                 prop_assert!(member.kept.is_none_or(|kept| agreed.claim <= kept.patience), "{act:?}: {member:?}");
             }
         }
@@ -233,19 +235,19 @@ fn measured(stalls: &[(usize, i64)], syncs: &[(usize, i64)]) -> Margins {
 
 #[test]
 fn the_choice_follows_what_was_measured() {
-    // (stalls, writes, choice)
+    // (stalls, disk writes, expected profile)
     type Values = &'static [(usize, i64)];
     let table: [(Values, Values, Profile); 11] = [
         (&[(500, 0)], &[(100, 2)], Lan),
         (&[(499, 1), (1, 100)], &[(100, 30)], Lan),
-        // In few values every stall counts.
+        // With few samples, every stall counts.
         (&[(499, 1), (1, 101)], &[(100, 2)], Safe),
         (&[(499, 1), (1, 167)], &[(100, 2)], Metro),
         (&[(500, 0)], &[(98, 2), (2, 31)], Safe),
         (&[(500, 0)], &[(98, 2), (2, 51)], Metro),
         (&[(500, 0)], &[(99, 2), (1, 400)], Lan),
         (&[(500, 0)], &[(3, 500)], Metro),
-        // In many it is the third, and one in a thousand.
+        // With many samples, the third-longest stall and the p99.9 count.
         (&[(10_000, 1), (2, 5_000)], &[(100, 2)], Lan),
         (&[(10_000, 1), (3, 301)], &[(100, 2)], Safe),
         (&[(10_000, 1), (30, 101)], &[(100, 2)], Safe),
@@ -255,7 +257,7 @@ fn the_choice_follows_what_was_measured() {
         assert_eq!(margins.choice(), choice, "{stalls:?} {syncs:?} {margins:?}");
         assert_eq!(margins.against(choice).is_none(), choice < Metro || margins.excesses(Metro).is_empty());
     }
-    // Before it has any work, a machine shows its best side.
+    // An idle machine looks faster than it is, so the initial choice is stricter.
     for (stall, choice) in [(50, Lan), (51, Safe), (83, Safe), (84, Metro), (170, Metro)] {
         assert_eq!(measured(&[(499, 1), (1, stall)], &[(100, 2)]).first_choice(), choice, "{stall}");
     }
@@ -263,14 +265,14 @@ fn the_choice_follows_what_was_measured() {
         let mut gauge = Gauge::default();
         (0..18).for_each(|_| gauge.add(0, What::Greet, 1));
         (0..2).for_each(|_| gauge.add(0, What::Greet, 400));
-        assert_eq!(gauge.margins(5_000).first_choice(), Lan, "two in twenty");
+        assert_eq!(gauge.margins(5_000).first_choice(), Lan, "two outliers in twenty samples");
         (0..20).for_each(|_| gauge.add(0, What::Greet, greet));
         assert_eq!(gauge.margins(5_000).first_choice(), choice, "{greet}");
     }
     let hopeless = measured(&[(500, 2_500)], &[(10, 3_000)]);
     assert_eq!(hopeless.choice(), Metro);
     let why = hopeless.against(Metro).unwrap();
-    assert!(why.contains("its third longest stall took 2500 ms, 1000 are allowed"), "{why}");
+    assert!(why.contains("the third-longest stall took 2500 ms (limit 1000 ms)"), "{why}");
 }
 
 #[test]

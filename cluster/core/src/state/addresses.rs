@@ -1,10 +1,10 @@
-//! Virtual addresses: each is held by one node, as a job.
+//! Virtual IPs. Each one is assigned to one node as a job.
 
 use super::{Applied, ClusterState, Node, Refused};
 use elpis_node_api::ADDRESS_JOB;
 use std::net::Ipv4Addr;
 
-/// Most of them.
+/// The maximum number of virtual IPs.
 pub const MAX_ADDRESSES: usize = 8;
 
 impl ClusterState {
@@ -36,7 +36,8 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// A node may stand where another one stood, two may change places; never where an address moves from node to node.
+    /// Checks that none of a node's addresses is a virtual IP, which moves between nodes. A node may take
+    /// another node's former address, and two nodes may swap addresses.
     pub fn not_virtual(&self, addresses: &[&String]) -> Result<(), Refused> {
         let host = |address: &&&String| {
             address.rsplit_once(':').is_some_and(|(host, _)| self.addresses.contains(host))
@@ -47,7 +48,7 @@ impl ClusterState {
         }
     }
 
-    /// Every job that some node has to do.
+    /// Returns the names of all jobs that need a node: the singletons and one per virtual IP.
     #[must_use]
     pub fn job_names(&self, singletons: &[&str]) -> Vec<String> {
         let addresses = self.addresses.iter().map(|address| format!("{ADDRESS_JOB}{address}"));
@@ -55,7 +56,7 @@ impl ClusterState {
     }
 }
 
-/// PURE: the address as it is written everywhere; `None` = it is none that a machine may have.
+/// Parses an IPv4 address and returns its canonical form, or `None` if it is not a valid host address.
 fn parse(text: &str) -> Option<String> {
     let address: Ipv4Addr = text.parse().ok()?;
     let odd = address.is_unspecified()
@@ -91,7 +92,7 @@ mod tests {
         assert_eq!(moves("10.0.0.1:7946"), Ok(Applied::Done));
         assert_eq!(moves("10.0.0.1:7946"), Ok(Applied::Unchanged));
         assert_eq!(moves("10.0.0.50:7946"), Err(Refused::VirtualAddress("10.0.0.50:7946".into())));
-        // Two change places: the first is where the second is still believed to be.
+        // Two nodes swap addresses: the first takes the address that is still recorded for the second.
         assert_eq!(moves(&format!("a{}", ids[1])), Ok(Applied::Done));
     }
 

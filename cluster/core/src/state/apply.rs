@@ -1,4 +1,4 @@
-//! Applying a command: pure, deterministic, total.
+//! Applies commands to the replicated state. Applying is pure, deterministic and total.
 
 mod shards;
 
@@ -13,20 +13,20 @@ use elpis_node_api::{Database, Job, NodeId};
 type Outcome = Result<Applied, Refused>;
 
 impl ClusterState {
-    /// Applies the entry at `index`. A refused command leaves the state as it was.
+    /// Applies the entry at `index`. A rejected command leaves the state unchanged.
     ///
     /// # Errors
-    /// When the command does not fit the state; every member refuses the same ones.
+    /// If the command is not valid for the current state. Every member rejects the same commands.
     pub fn apply(&mut self, index: u64, command: &Command) -> Outcome {
         if let Command::Batch(commands) = command {
-            // On a copy, so that a refusal in the middle leaves nothing behind.
+            // Work on a copy, so that a rejection partway through leaves no changes behind.
             let mut next = self.clone();
             let mut done = Vec::with_capacity(commands.len());
             for command in commands {
                 match command {
                     Command::Batch(_) => return Err(Refused::NestedBatch),
                     Command::CompleteMoves { shards } => {
-                        // The old owner can only have acknowledged an epoch that an earlier entry named.
+                        // The old owner can only have acknowledged an epoch that an earlier entry reserved.
                         let shards = shards.iter().copied().filter(|(n, epoch)| self.names(*n, *epoch));
                         let command = Command::CompleteMoves { shards: shards.collect() };
                         done.push(next.apply(index, &command)?);
@@ -176,7 +176,8 @@ impl ClusterState {
                 Ok(Applied::Done)
             }
             Command::OpenJoin { code, verifier, expires_ms, tries } => {
-                // A spent one makes room, or the oldest by expiry: a code is a convenience, not a promise.
+                // Evict a used-up code, or else the one that expires first. Join codes are a convenience and
+                // are not guaranteed to last.
                 while self.joins.len() >= MAX_JOINS && !self.joins.contains_key(code) {
                     let oldest = self
                         .joins
@@ -204,7 +205,8 @@ impl ClusterState {
                 self.remove(*node)
             }
             Command::BurnJoin { code, whole } => {
-                // A spent code stays, so that who brings it hears that it is spent, not that the words are wrong.
+                // A used-up code is kept, so that a node that presents it learns that it is used up, not that
+                // it is wrong.
                 let Some(join) = self.joins.get_mut(code).filter(|join| join.tries > 0) else {
                     return Err(Refused::NoSuchCode(code.clone()));
                 };
@@ -246,7 +248,7 @@ impl ClusterState {
     fn admit(&mut self, index: u64, new: Node) -> Outcome {
         for (id, old) in &self.nodes {
             if old.uuid == new.uuid || old.spki == new.spki {
-                // The same node asking again after it lost the answer.
+                // The same node may be retrying after it lost the response.
                 let again = old.uuid == new.uuid && old.spki == new.spki;
                 return match (again, old.state == NodeState::Removed) {
                     (true, false) => Ok(Applied::Admitted(*id)),
@@ -280,7 +282,8 @@ impl ClusterState {
         }
         node.hold.lost(at_ms);
         for shard in self.shards.iter_mut() {
-            // From the dead: the shard waits for an assignment. To the dead: the old owner gets it back.
+            // If the dead node was the source of a move, the shard waits to be assigned. If it was the
+            // target, the old owner gets the shard back.
             if shard.to.is_some() && shard.owner == id {
                 shard.to = None;
             } else if shard.to == Some(id) {
@@ -304,7 +307,7 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
-    /// Refuses a node that lives: it is not to be replaced.
+    /// Rejects a live node, which must not be replaced.
     fn lifeless(&mut self, id: NodeId) -> Result<(), Refused> {
         if self.member(id)?.live() { Err(Refused::StillLives(id)) } else { Ok(()) }
     }
@@ -316,7 +319,8 @@ impl ClusterState {
                 self.accounts.remove(id);
             }
         }
-        // Another database by now: nothing is made there. A node removed by now: its accounts are to be dropped.
+        // If the database has changed since, the accounts do not exist in the new one. A node that was
+        // removed since is still recorded, so that its accounts get dropped.
         if self.database.as_ref().is_some_and(|database| database.epoch == epoch) {
             let known = made.iter().filter(|id| self.nodes.contains_key(id));
             self.accounts.extend(known.map(|id| (*id, epoch)));
@@ -356,7 +360,7 @@ fn done_if(changed: bool) -> Applied {
     if changed { Applied::Done } else { Applied::Unchanged }
 }
 
-/// Refuses texts that would make the state grow beyond reason.
+/// Rejects commands with strings that would make the state unreasonably large.
 fn bounded(command: &Command) -> Result<(), Refused> {
     let texts: &[&String] = match command {
         Command::InitCluster { uuid, name } => &[uuid, name],

@@ -1,4 +1,4 @@
-//! What may be written into the Raft log.
+//! The commands that can be written to the Raft log.
 
 use crate::database::{self, Entry};
 use crate::profile::Change;
@@ -8,7 +8,8 @@ use elpis_node_api::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Version of every encoded [`Command`] and of the snapshot of the state. New variants and fields are only appended.
+/// The format version of every encoded [`Command`] and of the state snapshot. New variants and fields may
+/// only be appended.
 pub const FORMAT: u16 = 1;
 
 /// A string that must not reach a log or an error message.
@@ -21,27 +22,27 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// One change of the replicated state. Applying one is a pure function of the state and the log index.
+/// A change to the replicated state. Applying it is a pure function of the state and the log index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// First entry of a cluster.
+    /// The first entry of a cluster.
     InitCluster { uuid: String, name: String },
-    /// Admits a node; its id is the index of this entry, so that no id is ever used twice.
+    /// Admits a node. Its ID is the index of this entry, so no ID is ever reused.
     AdmitNode {
         uuid: String,
         name: String,
-        /// SHA-256 of its public key (SPKI), hex.
+        /// The SHA-256 of the node's public key (SPKI), in hex.
         spki: String,
-        /// Cluster port, `host:port`.
+        /// The address of the node's cluster port, as `host:port`.
         address: String,
         spool_address: String,
         console_address: String,
-        /// Version of its program.
+        /// The version that the node runs.
         version: String,
         #[serde(default)]
         gate_address: String,
     },
-    /// New addresses or version of a node; an empty string leaves what is there.
+    /// Updates a node's addresses or version. An empty string keeps the current value.
     UpdateNode {
         node: NodeId,
         address: String,
@@ -51,64 +52,67 @@ pub enum Command {
         #[serde(default)]
         gate_address: String,
     },
-    /// Declares the lease of this session of the node over: the session grows, the node is down.
+    /// Declares the lease of this session expired, which increments the session and marks the node as down.
     LeaseOver {
         node: NodeId,
-        /// The session that ends; another one than the node's makes the entry stale, so it can be proposed again safely.
+        /// The session that ends. The entry is stale if this differs from the node's current session, so it
+        /// is safe to propose again.
         session: u64,
-        /// Cluster time in Unix milliseconds; hold-down counts with it.
+        /// Cluster time in Unix milliseconds, used for hold-down.
         at_ms: i64,
         reason: String,
     },
     /// Declares the node live (again) in this session.
     NodeUp { node: NodeId, session: u64 },
-    /// The node gives its shards and jobs away and gets no new ones.
+    /// Drains a node: its shards and jobs move to other nodes, and it gets no new ones.
     Drain { node: NodeId },
-    /// Takes a drain back.
+    /// Ends the drain of a node.
     Undrain { node: NodeId },
-    /// Takes a node out for ever; only a down node, or one that owns nothing.
+    /// Removes a node permanently. The node must be down or own nothing.
     Remove { node: NodeId },
-    /// Gives shards without a living owner to nodes, with a new epoch at once.
+    /// Assigns shards that have no live owner, with a new epoch that takes effect immediately.
     Assign { shards: Vec<(u16, NodeId)> },
-    /// Starts planned moves: the owner is asked to release, the new epoch is reserved.
+    /// Starts planned moves: asks the owners to release the shards, and reserves the new epochs.
     Release { shards: Vec<(u16, NodeId)> },
-    /// The old owners have released: the new ones own, with the reserved epochs.
+    /// Completes moves that the old owners have released. The new owners take over with the reserved epochs.
     CompleteMoves { shards: Vec<(u16, u64)> },
-    /// The moves end where they began, with a fresh epoch (a release is never taken back).
+    /// Aborts moves. Each shard stays with its owner under a new epoch, because a release is never undone.
     AbortMoves { shards: Vec<(u16, u64)>, reason: String },
-    /// Names the node that runs a singleton job.
+    /// Assigns a singleton job to a node.
     SetJob { name: String, node: NodeId },
-    /// Names the database; its epoch grows unless only `ready` changes.
+    /// Sets the database. Its epoch is incremented unless only `ready` changes.
     SetDatabase { url: String, user: String, password: Secret, mode: String, ready: bool },
-    /// Raises the revision of the cluster-wide settings.
+    /// Increments the revision of the cluster-wide settings.
     ConfigChanged,
     /// Opens a join code.
     OpenJoin { code: String, verifier: String, expires_ms: i64, tries: u32 },
-    /// Uses one try of a join code, or the whole code.
+    /// Uses up one attempt of a join code, or the whole code.
     BurnJoin { code: String, whole: bool },
     /// Records a privileged operation.
     Audit { at_ms: i64, who: String, what: String },
     /// Inserts or completes an entry of the failover timeline, keyed by node and time.
     FailoverSeen(Failover),
-    /// All of these or none, in order, in one entry. Batches do not nest.
+    /// Applies all of these commands in order in one entry, or none of them. Batches cannot be nested.
     Batch(Vec<Command>),
-    /// Database accounts of the first nodes are made for this epoch of the database; those of the others are dropped.
+    /// Records that the database accounts of the nodes in `made` were created for this database epoch, and
+    /// that those of the nodes in `dropped` were dropped.
     AccountsMade { epoch: u64, made: Vec<NodeId>, dropped: Vec<NodeId> },
-    /// A change of the database group that the nodes run.
+    /// A change to the database group that the nodes run.
     Database(Entry),
-    /// Ties an open join code to the place of a node that does not live.
+    /// Makes an open join code replace a node that is not live.
     CodeReplaces { code: String, node: NodeId },
-    /// Takes a node out for ever because a newcomer takes its place; never one that lives.
+    /// Removes a node permanently because a new node replaces it. A live node is never replaced.
     Replace { node: NodeId },
-    /// Adds a virtual address, as `10.0.0.50`, or takes it away.
+    /// Adds or removes a virtual IP, such as `10.0.0.50`.
     Address { address: String, keep: bool },
-    /// A change of the rollout of a newer image.
+    /// A change to the rollout of an update.
     Update(update::Entry),
-    /// A change of the timing profile.
+    /// A change to the timing profile.
     Profile(Change),
-    /// A change of who has which role, or runs whose checks. Written only when every member's program knows it.
+    /// A change to node roles or probers. Written only if every member's version supports it.
     Roles(roles::Change),
-    /// A change of the history database that the nodes run. Written only when every member's program knows it.
+    /// A change to the history database that the nodes run. Written only if every member's version supports
+    /// it.
     History(history::Change),
 }
 
@@ -119,7 +123,7 @@ impl fmt::Display for Command {
             Command::AdmitNode { name, address, .. } => write!(f, "admit node {name} at {address}"),
             Command::UpdateNode { node, .. } => write!(f, "update node {node}"),
             Command::LeaseOver { node, session, reason, .. } => {
-                write!(f, "lease over of node {node} session {session}: {reason}")
+                write!(f, "lease of node {node} expired in session {session}: {reason}")
             }
             Command::NodeUp { node, session } => write!(f, "node {node} up in session {session}"),
             Command::Drain { node } => write!(f, "drain node {node}"),
@@ -132,7 +136,7 @@ impl fmt::Display for Command {
             Command::SetJob { name, node } => write!(f, "job {name} to node {node}"),
             Command::SetDatabase { url, ready, .. } => write!(f, "database {url}, ready: {ready}"),
             Command::AccountsMade { epoch, made, dropped } => {
-                write!(f, "database accounts of epoch {epoch} made for {made:?}, dropped for {dropped:?}")
+                write!(f, "database accounts for epoch {epoch} created for {made:?}, dropped for {dropped:?}")
             }
             Command::Database(entry) => write!(f, "database group: {entry:?}"),
             Command::CodeReplaces { code, node } => write!(f, "join code {code} replaces node {node}"),
@@ -147,7 +151,7 @@ impl fmt::Display for Command {
             Command::OpenJoin { code, .. } => write!(f, "open join code {code}"),
             Command::BurnJoin { code, .. } => write!(f, "burn join code {code}"),
             Command::Audit { who, what, .. } => write!(f, "audit: {who}: {what}"),
-            Command::FailoverSeen(seen) => write!(f, "failover of node {} seen", seen.node),
+            Command::FailoverSeen(seen) => write!(f, "failover of node {} recorded", seen.node),
             Command::Batch(commands) => {
                 f.write_str("batch:")?;
                 commands.iter().try_for_each(|command| write!(f, " [{command}]"))
@@ -156,97 +160,102 @@ impl fmt::Display for Command {
     }
 }
 
-/// One line of the failover timeline; the milliseconds count from the last sign of life of the node.
+/// An entry in the failover timeline. Durations are measured from the last contact with the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failover {
     pub node: NodeId,
     pub name: String,
-    /// Cluster time (Unix ms) of the [`Command::LeaseOver`]; with `node` the key.
+    /// The cluster time of the [`Command::LeaseOver`], in Unix milliseconds. Together with `node`, this is
+    /// the key.
     pub at_ms: i64,
-    /// Last renewal until the lease was declared over.
+    /// The time from the last renewal until the lease was declared expired.
     pub detected_ms: i64,
-    /// Until the new owners were committed.
+    /// The time until the new owners were committed.
     pub reassigned_ms: Option<i64>,
-    /// Until the first result of a moved shard was stored.
+    /// The time until the first result of a moved shard was stored.
     pub first_result_ms: Option<i64>,
-    /// Shards that moved.
+    /// The number of shards that moved.
     pub moved: u32,
-    /// Filled from the ledger, where known.
+    /// The numbers of missed and of duplicate check runs, from the run history, if known.
     pub missed: Option<u64>,
     pub recorded_twice: Option<u64>,
     pub reason: String,
 }
 
-/// What applying a command did.
+/// The effect of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Applied {
-    /// It changed the state.
+    /// The command changed the state.
     Done,
-    /// It was true already.
+    /// The state already matched the command.
     Unchanged,
-    /// A node was admitted, or was a member already, under this id.
+    /// The node was admitted under this ID, or was already a member.
     Admitted(NodeId),
-    /// So many of the listed shards changed; the others did not fit the state any more.
+    /// The number of listed shards that changed. The preconditions of the others no longer held.
     Shards(u32),
-    /// One for each command of a batch.
+    /// One outcome for each command of a batch.
     Batch(Vec<Applied>),
 }
 
-/// Why a command changed nothing.
+/// The reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Refused {
-    #[error("the cluster {0} exists already; join it, or start this node on an empty data folder")]
+    #[error("cluster {0} already exists; join it, or start this node with an empty data directory")]
     AlreadyInitialised(String),
     #[error("node {0} is not a member; list the members with `elpis cluster status`")]
     UnknownNode(NodeId),
     #[error(
-        "node {0} was removed; a removed node joins again under a new id after its data folder is emptied"
+        "node {0} was removed; empty its data directory to let it join again under a new ID"
     )]
     Removed(NodeId),
     #[error("the name {0} belongs to another node; choose another name or remove that node first")]
     NameTaken(String),
     #[error(
-        "the key or the uuid of the node belongs to node {0}; every node makes its own, do not copy data folders"
+        "the node's key or UUID already belongs to node {0}; each node generates its own, so do not \
+         copy data directories"
     )]
     IdentityTaken(NodeId),
     #[error(
-        "the entry is for session {given} of node {node}, which is in session {current}; it came too late"
+        "the entry is stale: it is for session {given} of node {node}, but the current session is \
+         {current}"
     )]
     StaleSession { node: NodeId, given: u64, current: u64 },
-    #[error("node {0} lives and owns shards or jobs; drain it first, then remove it")]
+    #[error("node {0} is up and owns shards or jobs; drain it first, then remove it")]
     StillOwns(NodeId),
-    #[error("node {0} is not live; wait until it is up")]
+    #[error("node {0} is not up; wait until it is online")]
     NotLive(NodeId),
-    #[error("the cluster has {0} nodes, the most this version carries; remove one first")]
+    #[error("the cluster has {0} nodes, the maximum that this version supports; remove one first")]
     TooManyNodes(usize),
-    #[error("the database group: {0}")]
+    #[error("database group: {0}")]
     Database(database::Refused),
     #[error(
-        "no open join code {0}: it expired, was used or had too many wrong tries; make a new one with add-node"
+        "join code {0} is not valid: it expired, was already used or had too many failed attempts; \
+         create a new one with add-node"
     )]
     NoSuchCode(String),
-    #[error("{0} is longer than the state may carry; shorten it")]
+    #[error("{0} is too long for the cluster state; shorten it")]
     TooLong(String),
-    #[error("a batch cannot hold a batch")]
+    #[error("batches cannot be nested")]
     NestedBatch,
-    #[error("node {0} lives again; nothing has to be given up")]
+    #[error("node {0} is up again, so it does not need to be declared lost")]
     StillLives(NodeId),
-    #[error("{0:?} is no virtual address: one of IPv4 that a machine may have is needed, as 10.0.0.50")]
+    #[error("{0:?} is not a valid virtual IP; use an IPv4 host address such as 10.0.0.50")]
     NoAddress(String),
-    #[error("there are {0} virtual addresses, the most this version carries; remove one first")]
+    #[error("the cluster has {0} virtual IPs, the maximum that this version supports; remove one first")]
     TooManyAddresses(usize),
-    #[error("{address} is the address of node {node} itself; a virtual one has to be free")]
+    #[error("{address} is the address of node {node}; a virtual IP must be an unused address")]
     AddressOfNode { address: String, node: NodeId },
-    #[error("there is no virtual address {0}; `elpis cluster status` lists them")]
+    #[error("virtual IP {0} does not exist; list the virtual IPs with `elpis cluster status`")]
     UnknownAddress(String),
     #[error(transparent)]
     Update(update::Refused),
-    #[error("{0} is a virtual address, which moves between nodes; give this node one of its own")]
+    #[error("{0} is a virtual IP, which moves between nodes; give this node its own address")]
     VirtualAddress(String),
-    #[error("no other node that is up has the role {}: give it to another one first", .0.as_str())]
+    #[error("no other online node has the role {}; enable it on another node first", .0.as_str())]
     LastWithRole(Role),
     #[error(
-        "fewer than two other nodes that are up have a whole copy of the database, so node {0} keeps its own"
+        "fewer than two other nodes are online with a complete copy of the database, so node {0} must \
+         keep its copy"
     )]
     FewCopies(NodeId),
 }

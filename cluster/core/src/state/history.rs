@@ -1,7 +1,8 @@
-//! The history database where the nodes run it: a second group of servers, beside that of the main database.
+//! The history database that the nodes run themselves: a second database group next to the main one.
 //!
-//! It is absent until an operator wants one. A member whose program does not know it could not read its entries: the first
-//! is written when all have shown that they do ([`elpis_node_api::LEVEL`]).
+//! It does not exist until an operator enables it. A member whose version predates it could not read its
+//! entries, so the first entry is written only after all members have reported a sufficient
+//! [`elpis_node_api::COMPATIBILITY_LEVEL`].
 
 use super::{Applied, ClusterState, Command, MANAGED, NodeState, Refused};
 use crate::database::{self, Entry, Group};
@@ -10,28 +11,28 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Programs of this level know these entries.
+/// The lowest compatibility level that supports these entries.
 pub const LEVEL: u16 = 2;
-/// Nodes that keep a copy.
+/// The number of nodes that hold a copy.
 const COPIES: usize = 2;
 
-/// What the cluster agrees on of it.
+/// The agreed state of the history database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     pub group: Group,
-    /// An operator wants none: its servers end, their files stay.
+    /// Whether an operator has disabled the history database. Its servers stop, but their files are kept.
     #[serde(default)]
     pub rests: bool,
 }
 
-/// A change of it, as an entry of the log.
+/// A Raft entry that changes the history database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// There is to be one. This node leads, with the files that it has or new ones.
+    /// Enables the history database. This node becomes the primary, with its existing files or new ones.
     Begin {
         primary: NodeId,
     },
-    /// There is to be none.
+    /// Disables the history database.
     Rest,
     Group(Entry),
 }
@@ -41,13 +42,13 @@ impl fmt::Display for Change {
         match self {
             Change::Begin { primary } => write!(f, "history database, first on node {primary}"),
             Change::Rest => f.write_str("no history database"),
-            Change::Group(entry) => write!(f, "group of the history database: {entry:?}"),
+            Change::Group(entry) => write!(f, "history database group: {entry:?}"),
         }
     }
 }
 
 impl Command {
-    /// A change of one of the groups.
+    /// Returns the command that applies `entry` to the given database group.
     #[must_use]
     pub fn group(of: DatabaseKind, entry: Entry) -> Command {
         match of {
@@ -58,7 +59,7 @@ impl Command {
 }
 
 impl ClusterState {
-    /// The group of one of the databases that the nodes run.
+    /// Returns the group of one of the databases that the nodes run.
     #[must_use]
     pub fn group_of(&self, kind: DatabaseKind) -> Option<&Group> {
         match kind {
@@ -67,13 +68,13 @@ impl ClusterState {
         }
     }
 
-    /// Its servers are to end.
+    /// Returns whether the database is disabled, in which case its servers must stop.
     #[must_use]
     pub fn rests(&self, kind: DatabaseKind) -> bool {
         kind == DatabaseKind::History && self.history.as_ref().is_some_and(|history| history.rests)
     }
 
-    /// As the servers of the nodes see it; each node puts address and account in.
+    /// Returns the history database as the services see it. Each node fills in the address and the account.
     pub(super) fn history_map(&self) -> Option<Database> {
         let history = self.history.as_ref().filter(|history| !history.rests)?;
         Some(Database {
@@ -87,8 +88,8 @@ impl ClusterState {
         })
     }
 
-    /// Whether this node is to have no copy of the history database. One that has a copy keeps it. `disks`: nodes with a disk
-    /// for it alone.
+    /// Returns whether this node should have no copy of the history database. A node that already has a copy
+    /// keeps it. `disks` holds the nodes with a dedicated history disk.
     #[must_use]
     pub fn lacks_history(&self, node: NodeId, disks: &BTreeSet<NodeId>) -> bool {
         let Some(history) = &self.history else { return true };
@@ -103,20 +104,22 @@ impl ClusterState {
         stays && !self.roles.bare.contains(&id)
     }
 
-    /// The node that suits a further copy best: one with a disk for it, or whose main database has less to do.
+    /// Returns the best node for an additional copy: one with a dedicated disk, or else one whose main
+    /// database has less work.
     fn history_place(&self, taken: &BTreeSet<NodeId>, disks: &BTreeSet<NodeId>) -> Option<NodeId> {
         let group = self.group.as_ref()?;
         let free = self.members().filter(|(id, node)| {
             node.live() && !node.gate_address.is_empty() && self.keeps_copies(*id) && !taken.contains(id)
         });
-        // The last of equals: the first nodes of a cluster tend to have more to do.
+        // Break ties by the highest ID, because the first nodes of a cluster tend to have more work.
         let rank = |(id, node): &(NodeId, &super::Node)| {
             (!node.draining, disks.contains(id), group.primary != *id, !group.ack_set.contains(id), *id)
         };
         free.max_by_key(rank).map(|(id, _)| id)
     }
 
-    /// Who would lead a history database that begins now: whoever led the last one, as it has the files.
+    /// Returns the node that would be the primary if the history database were enabled now. The previous
+    /// primary is preferred, because it has the files.
     #[must_use]
     pub fn history_begins_on(&self, disks: &BTreeSet<NodeId>) -> Option<NodeId> {
         let here = |id: &NodeId| self.live(*id) && self.keeps_copies(*id);
@@ -132,7 +135,7 @@ impl ClusterState {
         let not_fit = Refused::Database(database::Refused::NotFit);
         match (change, &mut self.history) {
             (Change::Begin { primary }, before) => {
-                // One whose leader is gone for good, with nobody to take its place, cannot go on.
+                // A group cannot continue if its primary was removed and no candidate can replace it.
                 let lost = |history: &History| {
                     let leader = self.nodes.get(&history.group.primary);
                     leader.is_none_or(|node| node.state == NodeState::Removed)
@@ -146,7 +149,7 @@ impl ClusterState {
                 }
                 let mut group = Group::new(*primary);
                 if let Some(before) = before {
-                    // Above what any server of the last one was told.
+                    // Start above any epoch that a server of the previous group has seen.
                     group.epoch = before.group.epoch + 2;
                 }
                 *before = Some(History { group, rests: false });
@@ -174,7 +177,7 @@ mod tests {
     use crate::database::Member;
     use crate::state::testing::live;
 
-    /// Nodes 2, 3 and 4; node 2 leads the main database, node 3 acknowledges.
+    /// Returns nodes 2, 3 and 4. Node 2 is the primary of the main database, and node 3 is in its ack set.
     fn three() -> ClusterState {
         let mut state = live(3);
         let mut group = Group::new(2);
@@ -196,7 +199,7 @@ mod tests {
         let mut state = three();
         let none = BTreeSet::new();
         assert_eq!(state.history_begins_on(&none), Some(4));
-        assert_eq!(state.history_begins_on(&[2].into()), Some(2), "it has a disk for it");
+        assert_eq!(state.history_begins_on(&[2].into()), Some(2), "node 2 has a dedicated disk");
         assert!([2, 3, 4].into_iter().all(|node| state.lacks_history(node, &none)));
         state.apply(300, &begin(4)).unwrap();
         let lacks = |state: &ClusterState| [2, 3, 4].map(|node| state.lacks_history(node, &none));
@@ -204,13 +207,13 @@ mod tests {
         assert_eq!(state.apply(301, &begin(3)), Ok(Applied::Unchanged));
         let joined = Command::group(DatabaseKind::History, Entry::Joined { node: 3 });
         state.apply(302, &joined).unwrap();
-        // One that is away for a while is waited for; one that is gone for good is not.
+        // A node that is temporarily offline keeps its place, but a removed node does not.
         let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
         state.apply(303, &over).unwrap();
         assert_eq!(lacks(&state), [true, false, false]);
         state.apply(304, &Command::Remove { node: 3 }).unwrap();
         assert_eq!(lacks(&state), [false, true, false]);
-        assert_eq!(live(1).history_begins_on(&none), None, "the database is elsewhere");
+        assert_eq!(live(1).history_begins_on(&none), None, "the database is external");
     }
 
     #[test]
@@ -226,14 +229,14 @@ mod tests {
         assert!(state.map().history.unwrap().ready);
         state.apply(303, &Command::History(Change::Rest)).unwrap();
         assert!(state.rests(DatabaseKind::History) && state.map().history.is_none());
-        assert!(state.apply(304, &made).is_err(), "nothing goes on meanwhile");
+        assert!(state.apply(304, &made).is_err(), "entries are rejected while the database is disabled");
         assert_eq!(state.history_begins_on(&[4].into()), Some(3));
         state.apply(305, &begin(3)).unwrap();
-        assert!(state.history.as_ref().unwrap().group.epoch > 2, "no server takes it for the one of before");
-        // Nobody can take the place of one that is lost: only a new one helps.
+        assert!(state.history.as_ref().unwrap().group.epoch > 2, "no server can mistake the new group for the previous one");
+        // No candidate can replace the lost primary, so a new group is needed.
         let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
         state.apply(306, &over).unwrap();
-        assert_eq!(state.apply(307, &begin(4)), Ok(Applied::Unchanged), "it may come back");
+        assert_eq!(state.apply(307, &begin(4)), Ok(Applied::Unchanged), "the primary may still return");
         state.apply(308, &Command::Remove { node: 3 }).unwrap();
         assert_eq!(state.apply(309, &begin(4)), Ok(Applied::Done));
     }
@@ -242,7 +245,7 @@ mod tests {
     fn a_state_without_one_is_as_before() {
         let mut state = three();
         let text = serde_json::to_string(&state).unwrap();
-        assert!(!text.contains("\"history\""), "an older program reads it");
+        assert!(!text.contains("\"history\""), "an older version can read the state");
         assert_eq!(serde_json::from_str::<ClusterState>(&text).unwrap(), state);
         state.apply(300, &begin(4)).unwrap();
         let text = serde_json::to_string(&state).unwrap();

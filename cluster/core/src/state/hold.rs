@@ -1,29 +1,30 @@
-//! Hold-down: a node that flaps waits before it gets shards back.
+//! Hold-down: a flapping node has to wait before it gets shards again.
 
 use serde::{Deserialize, Serialize};
 
-/// First wait, longest wait, and the time without a loss after which everything is forgotten.
+/// The first hold-down period, the longest one, and the time without a lost lease after which the history is
+/// reset.
 pub const HOLD_MIN_MS: i64 = 10_000;
 pub const HOLD_MAX_MS: i64 = 600_000;
 pub const HOLD_FORGET_MS: i64 = 60_000;
-/// The loss inside [`HOLD_FORGET_MS`] that starts the first wait.
+/// The number of lost leases within [`HOLD_DOWN_RESET_MS`] that starts the first hold-down.
 const LOSSES: usize = 3;
 
-/// Losses of a node, in cluster time.
+/// A node's recent lease losses and its hold-down, in cluster time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hold {
-    /// The last losses, oldest first, at most three.
+    /// The times of the latest losses, oldest first, at most three.
     losses: Vec<i64>,
-    /// Waits so far without a pause of [`HOLD_FORGET_MS`].
+    /// The number of hold-downs since the last stable period of [`HOLD_DOWN_RESET_MS`].
     level: u32,
-    /// Until then it gets no shards back.
+    /// The time until which the node gets no shards.
     pub until_ms: i64,
 }
 
 impl Hold {
-    /// Counts a loss.
+    /// Records a lost lease.
     pub(super) fn lost(&mut self, at_ms: i64) {
-        // The wait itself does not count as a time without losses: a node that was kept still proves nothing.
+        // The hold-down itself does not count as a stable period, because an idle node proves nothing.
         let calm_since = self.losses.last().copied().unwrap_or(i64::MIN).max(self.until_ms);
         if at_ms.saturating_sub(calm_since) > HOLD_FORGET_MS {
             *self = Hold::default();
@@ -40,7 +41,7 @@ impl Hold {
         }
     }
 
-    /// Whether the node still waits.
+    /// Returns whether the node is still in hold-down.
     #[must_use]
     pub fn holds(&self, now_ms: i64) -> bool {
         now_ms < self.until_ms

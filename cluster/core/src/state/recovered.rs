@@ -1,21 +1,22 @@
-//! The state of a cluster that goes on with one of its nodes, because the majority is lost for good.
+//! Builds the state for a cluster that continues with a single node after permanently losing its quorum.
 
 use super::{ClusterState, Command, Hold, NodeState, Refused, Roles};
 use crate::database::{Entry, Group, Mode};
 use elpis_node_api::NodeId;
 
-/// Epochs, sessions and terms grow by so much: the lost majority may have raised them after this node heard of them last,
-/// and no number of theirs may come again.
+/// The amount added to epochs, sessions and terms. The lost majority may have increased them after its last
+/// contact with this node, and none of its numbers may be reused.
 pub const JUMP: u64 = 1 << 20;
-/// The same for the index of the log, and so for ids of nodes.
+/// The corresponding amount for the log index, and therefore for node IDs.
 pub const INDEX_JUMP: u64 = 1 << 32;
 
 impl ClusterState {
-    /// The state with which node `me` goes on alone, as if written by the entry at `index`: a new generation, all other
-    /// nodes removed, no open join codes. Of a database that the nodes run its copy is the one that counts.
+    /// Returns the state with which node `me` continues alone, as if written by the entry at `index`: a new
+    /// generation, with all other nodes removed and no open join codes. If the nodes run the database, this
+    /// node's copy becomes authoritative.
     ///
     /// # Errors
-    /// When it is no member, or the nodes run the database and it has no copy.
+    /// If `me` is not a member, or if the nodes run the database and `me` has no copy.
     pub fn recovered(&self, me: NodeId, index: u64, audit: &Command) -> Result<ClusterState, Refused> {
         let mut next = self.clone();
         next.member(me)?;
@@ -23,7 +24,8 @@ impl ClusterState {
             next.group = Some(group.recovered(me).map_err(Refused::Database)?);
         }
         if let Some(history) = &mut next.history {
-            // Without a copy here it is lost with its nodes, and stands in nobody's way: an operator begins a new one.
+            // Without a local copy, the history database is lost with its nodes. Disable it so that it blocks
+            // nothing; an operator can start a new one.
             match history.group.recovered(me) {
                 Ok(group) => history.group = group,
                 Err(_) => history.rests = true,
@@ -35,14 +37,15 @@ impl ClusterState {
         for (id, node) in &mut next.nodes {
             node.session += JUMP;
             (node.draining, node.hold, node.up_index) = (false, Hold::default(), 0);
-            // Down, not up: the next leader declares it live, as it does after every start.
+            // Mark this node as down, not up. The next leader declares it live, as after every start.
             node.state = if *id == me { NodeState::Down } else { NodeState::Removed };
             if *id != me {
-                // Written down as made, so that they are dropped.
+                // Record the accounts as created, so that they get dropped.
                 next.accounts.entry(*id).or_insert(0);
             }
         }
-        // Their passwords are those of the generation: they are made anew, and servers that go on with the old ones are told.
+        // Passwords depend on the generation. Recreate this node's accounts, and raise the epoch to notify
+        // services that still use the old passwords.
         next.accounts.remove(&me);
         if let Some(database) = &mut next.database {
             database.epoch += JUMP;
@@ -51,7 +54,7 @@ impl ClusterState {
             shard.named += JUMP;
             (shard.epoch, shard.to) = (shard.named, None);
         }
-        // Alone it has every role.
+        // As the only node, this one has every role.
         let step = next.roles.step;
         next.roles = Roles { step: if step > 0 { step + JUMP } else { 0 }, ..Roles::default() };
         for job in next.jobs.values_mut() {
@@ -61,8 +64,9 @@ impl ClusterState {
         Ok(next)
     }
 
-    /// A number above every incarnation that a process of an earlier node of the same name can have had; 0 = there was
-    /// none. Fence rows bear names, and a node that joins again, empty, counts from the beginning.
+    /// Returns a number above every incarnation that a process on an earlier node with the same name can have
+    /// had, or 0 if there was no such node. Fence rows are keyed by name, and a node that rejoins with an
+    /// empty data directory restarts its count.
     #[must_use]
     pub fn incarnation_base(&self, me: NodeId) -> u64 {
         let named = |id: &NodeId| self.nodes.get(id).map(|node| node.name.as_str());
@@ -70,7 +74,8 @@ impl ClusterState {
         if before { me.saturating_mul(JUMP) } else { 0 }
     }
 
-    /// Session in which a new node of this name begins: above those of all that had the name before.
+    /// Returns the first session for a new node with this name, which is above the sessions of all earlier
+    /// nodes with the name.
     pub(super) fn first_session(&self, name: &str) -> u64 {
         let before = self.nodes.values().filter(|node| node.name == name).map(|node| node.session);
         before.max().unwrap_or(0) + 1
@@ -78,8 +83,9 @@ impl ClusterState {
 }
 
 impl Group {
-    /// The group of one copy, that of `me`: it leads at once when it led before, else it is made primary by the failover
-    /// that is under way in this state, as by an operator's order to adopt it.
+    /// Returns a group that consists only of the copy on `me`. If `me` was the primary, it continues
+    /// immediately. Otherwise the group is in a failover that promotes `me`, as if an operator had adopted
+    /// its copy.
     fn recovered(&self, me: NodeId) -> Result<Group, crate::database::Refused> {
         let member = self.members.get(&me).ok_or(crate::database::Refused::NotFit)?;
         let mut next = Group::new(self.primary);
@@ -95,7 +101,7 @@ impl Group {
     }
 }
 
-/// The entry of the audit, bounded as all are.
+/// Returns the audit command for a recovery, with its text truncated like that of any audit record.
 #[must_use]
 pub fn audit(at_ms: i64, who: String, what: &str) -> Command {
     Command::Audit { at_ms, who, what: what.chars().take(1000).collect() }
@@ -162,17 +168,17 @@ mod tests {
         assert!(shards.clone().all(|(old, new)| new.owner == old.owner && new.to.is_none()));
         assert!(after.jobs["purge"].epoch > before.jobs["purge"].epoch + 1000);
         let epoch = |state: &ClusterState| state.database.as_ref().unwrap().epoch;
-        assert!(epoch(&after) > epoch(&before), "servers take their new passwords");
-        assert_eq!(after.accounts, [(2, 1), (4, 1)].into(), "theirs are dropped, its own made anew");
+        assert!(epoch(&after) > epoch(&before), "services switch to their new passwords");
+        assert_eq!(after.accounts, [(2, 1), (4, 1)].into(), "the other nodes' accounts get dropped, and this node's are recreated");
         assert_eq!(after.audit.last().unwrap().what, "recover");
-        // It is declared live and gets all the work by the usual entries.
+        // The usual entries declare the node live and assign it all the work.
         let mut state = after.clone();
         let session = state.nodes[&3].session;
         state.apply(INDEX + 2, &Command::NodeUp { node: 3, session }).unwrap();
         let all = Command::Assign { shards: (0..4096).map(|shard| (shard, 3)).collect() };
         assert_eq!(state.apply(INDEX + 3, &all), Ok(Applied::Shards(4096 - 1365)));
         assert_eq!(state.owned(3), 4096);
-        // Nothing of an earlier session or of a lost node is taken.
+        // Entries for an earlier session or a lost node are rejected.
         let old = Command::LeaseOver { node: 3, session: 1, at_ms: 1, reason: String::new() };
         assert!(matches!(state.apply(INDEX + 4, &old), Err(Refused::StaleSession { .. })));
         let back = Command::NodeUp { node: 2, session: before.nodes[&2].session };
@@ -182,7 +188,7 @@ mod tests {
     #[test]
     fn the_database_goes_on_with_its_copy() {
         let before = three();
-        // It acknowledged: it is adopted.
+        // The node was in the ack set, so its copy is adopted.
         let group = before.recovered(3, INDEX, &said()).unwrap().group.unwrap();
         assert_eq!((group.primary, group.adopting, group.failing_over), (2, Some(3), true));
         assert!(group.heirs().is_empty() && group.epoch > 1000, "{group:?}");
@@ -191,11 +197,11 @@ mod tests {
         promoted.apply(&Entry::Promoted { epoch: group.epoch + 1, primary: 3, base_seq: 7 }).unwrap();
         assert_eq!((promoted.primary, promoted.mode, promoted.adopting), (3, Mode::Single, None));
         assert!(promoted.members[&3].verified);
-        // It led: it goes on, alone.
+        // The node was the primary, so it continues alone.
         let group = before.recovered(2, INDEX, &said()).unwrap().group.unwrap();
         assert_eq!((group.primary, group.adopting, group.failing_over), (2, None, false));
         assert_eq!((group.mode, group.ack_set.len()), (Mode::Single, 0));
-        // It has none: it is not the one.
+        // A node without a copy cannot recover the cluster.
         assert!(matches!(before.recovered(4, INDEX, &said()), Err(Refused::Database(_))));
         assert_eq!(before.recovered(9, INDEX, &said()), Err(Refused::UnknownNode(9)));
         let mut outside = before;

@@ -1,9 +1,10 @@
-//! Which roles nodes have, and who runs the checks of a shard where its owner does not.
+//! Node roles, and the probers of shards whose owner does not run the checks.
 //!
-//! The owner of a shard judges what its checks find; whoever runs them needs no release, so a new prober counts at once.
-//! Only exceptions to "the owner probes" are kept, and where there is none nothing is written at all. A member whose
-//! program does not know these entries could not read them: the first is written when all have shown that they do
-//! ([`crate::duties`]), and [`Roles::step`] says ever after that it was.
+//! A shard's owner evaluates the results of its checks, so the node that runs them needs no release, and a
+//! new prober takes effect immediately. Only exceptions to the rule "the owner runs the checks" are stored,
+//! and nothing is written while there are none. A member whose version predates these entries could not read
+//! them. The first entry is therefore written only after all members have reported support
+//! ([`crate::capabilities`]), and from then on [`Roles::step`] records that it was written.
 
 use super::{Applied, ClusterState, Refused};
 use elpis_node_api::{NodeId, Owner, Role};
@@ -11,26 +12,27 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// What the cluster agrees on of roles.
+/// The agreed state of roles and probers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Roles {
-    /// Grows with every change; 0 = there was none yet.
+    /// Incremented by every change. 0 means that there has been none yet.
     pub step: u64,
-    /// Roles that are switched off, by node.
+    /// The disabled roles, by node.
     pub off: BTreeMap<NodeId, BTreeSet<Role>>,
-    /// Nodes that keep no copy of the database.
+    /// The nodes that hold no copy of the database.
     pub bare: BTreeSet<NodeId>,
-    /// Shards whose checks another node runs than the owner. That node lives.
+    /// The shards whose checks run on a node other than the owner. That node is always live.
     pub probers: BTreeMap<u16, Owner>,
 }
 
-/// A change of it, as an entry of the log.
+/// A Raft entry that changes roles or probers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Who runs the checks of these shards from now on; the owner itself = no exception any more.
+    /// Sets the probers of these shards. Naming a shard's owner removes the exception.
     Probers { shards: Vec<(u16, NodeId)> },
-    /// The node has all roles but these, of [`Role::SWITCHED`]; `bare`: it keeps no copy of the database.
+    /// Disables `roles`, a subset of [`Role::SWITCHED`], on the node and enables all others. With `no_copy`,
+    /// the node holds no copy of the database.
     Off {
         node: NodeId,
         roles: BTreeSet<Role>,
@@ -42,7 +44,7 @@ pub enum Change {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::Probers { shards } => write!(f, "other nodes run the checks of {} shards", shards.len()),
+            Change::Probers { shards } => write!(f, "change the prober of {} shards", shards.len()),
             Change::Off { node, roles, bare } => {
                 write!(f, "node {node} has all roles")?;
                 if !roles.is_empty() {
@@ -56,27 +58,28 @@ impl fmt::Display for Change {
 }
 
 impl ClusterState {
-    /// Whether the node has this role by order.
+    /// Returns whether the role is enabled on the node.
     #[must_use]
     pub fn has_role(&self, node: NodeId, role: Role) -> bool {
         !self.roles.off.get(&node).is_some_and(|off| off.contains(&role))
     }
 
-    /// Who runs the checks of a shard.
+    /// Returns the node that runs a shard's checks.
     #[must_use]
     pub fn prober(&self, shard: u16) -> NodeId {
         let owner = || self.shards.get(usize::from(shard)).map_or(0, |shard| shard.owner);
         self.roles.probers.get(&shard).map_or_else(owner, |prober| prober.node)
     }
 
-    /// Whether the node's copy of the database may go now: it is to keep none, and two others stay without it.
+    /// Returns whether the node's copy of the database may be removed now: the node should hold none, and two
+    /// other copies remain.
     #[must_use]
     pub fn sheds_copy(&self, node: NodeId) -> bool {
         let has_copy = self.group.as_ref().is_some_and(|group| group.members.contains_key(&node));
         self.roles.bare.contains(&node) && (!has_copy || self.other_copies(node) >= 2)
     }
 
-    /// Of how many shards the node runs the checks.
+    /// Returns the number of shards whose checks the node runs.
     #[must_use]
     pub fn probed(&self, node: NodeId) -> usize {
         (0u16..).take(self.shards.len()).filter(|shard| self.prober(*shard) == node).count()
@@ -124,7 +127,7 @@ impl ClusterState {
         Ok(done)
     }
 
-    /// Other nodes that live and have a whole copy of the database, and keep it.
+    /// Returns the number of other live nodes that have a verified copy of the database and are keeping it.
     #[must_use]
     pub fn other_copies(&self, node: NodeId) -> usize {
         let members = self.group.iter().flat_map(|group| &group.members);
@@ -132,7 +135,8 @@ impl ClusterState {
         whole.filter(|id| *id != node && self.live(*id) && !self.roles.bare.contains(id)).count()
     }
 
-    /// Whether that changed anything: a list planned on an older state must not name the dead.
+    /// Sets a shard's prober and returns whether that changed anything. A node that is not live is ignored,
+    /// because the list may have been planned against an older state.
     fn probes_from_now(&mut self, shard: u16, node: NodeId, epoch: u64) -> bool {
         let owner = self.shards.get(usize::from(shard)).map_or(0, |shard| shard.owner);
         if owner == 0 || !self.live(node) || self.prober(shard) == node {
@@ -145,7 +149,7 @@ impl ClusterState {
         true
     }
 
-    /// An exception ends when its node dies, or owns the shard itself by now.
+    /// Removes the exceptions whose prober is no longer live or now owns the shard.
     pub(crate) fn end_exceptions(&mut self) {
         let (shards, nodes) = (&self.shards, &self.nodes);
         self.roles.probers.retain(|shard, prober| {
@@ -175,7 +179,7 @@ mod tests {
         Command::Roles(Change::Off { node, roles: [].into(), bare })
     }
 
-    /// Nodes 2, 3 and 4; node 2 owns the first ten shards.
+    /// Returns nodes 2, 3 and 4, where node 2 owns the first ten shards.
     fn owned() -> ClusterState {
         let mut state = live(3);
         state.apply(200, &Command::Assign { shards: (0..10).map(|shard| (shard, 2)).collect() }).unwrap();
@@ -185,21 +189,22 @@ mod tests {
     #[test]
     fn an_exception_stands_while_its_node_lives_and_is_not_the_owner() {
         let mut state = owned();
-        // The owner itself, a shard without an owner, one that does not exist, a node that is no member.
+        // The owner itself, a shard without an owner, a shard that does not exist, and a node that is not a
+        // member.
         let odd = probers(&[(1, 2), (20, 3), (5000, 3), (1, 9)]);
         assert_eq!(state.apply(201, &odd), Ok(Applied::Shards(0)));
-        assert_eq!((state.roles.step, state.revision), (0, 200), "nothing was ever written");
+        assert_eq!((state.roles.step, state.revision), (0, 200), "nothing has been written");
         assert_eq!(state.apply(202, &probers(&[(1, 3), (2, 3), (3, 4)])), Ok(Applied::Shards(3)));
         assert_eq!((state.revision, state.prober(1), state.prober(4)), (202, 3, 2));
         assert_eq!(state.map().probed(3).iter().map(|(shard, _)| *shard).collect::<Vec<_>>(), [1, 2]);
         assert_eq!((state.probed(2), state.probed(3), state.probed(4)), (7, 2, 1));
-        // Back to the owner; again away, with a later epoch.
+        // The checks return to the owner, then move away again with a later epoch.
         let before = state.roles.probers[&1].epoch;
         state.apply(203, &probers(&[(1, 2)])).unwrap();
         assert!(!state.roles.probers.contains_key(&1));
         state.apply(204, &probers(&[(1, 3)])).unwrap();
         assert!(state.roles.probers[&1].epoch > before);
-        // The shard moves to its prober; the other one dies.
+        // The shard moves to its prober, and the other prober fails.
         state.apply(205, &Command::Release { shards: vec![(1, 3)] }).unwrap();
         let epoch = state.shards[1].named;
         state.apply(206, &Command::CompleteMoves { shards: vec![(1, epoch)] }).unwrap();
@@ -214,19 +219,19 @@ mod tests {
         let mut state = owned();
         let (data, console) = (Role::DataServer, Role::Console);
         assert_eq!(state.apply(201, &off(2, &[])), Ok(Applied::Unchanged));
-        assert_eq!(state.roles.step, 0, "nothing was ever written");
+        assert_eq!(state.roles.step, 0, "nothing has been written");
         assert_eq!(state.apply(202, &off(2, &[data, Role::DbGate])), Ok(Applied::Done));
         assert!(!state.has_role(2, data) && state.has_role(2, Role::DbGate) && state.has_role(2, console));
         assert!(!state.map().has_role(2, data) && state.map().has_role(3, data));
         assert_eq!(state.apply(203, &off(3, &[data])), Ok(Applied::Done));
         assert_eq!(state.apply(204, &off(4, &[data, console])), Err(Refused::LastWithRole(data)));
-        assert!(state.has_role(4, console), "nothing of it");
-        // A node that is down does nobody's work.
+        assert!(state.has_role(4, console), "a rejected change has no partial effect");
+        // A node that is down does not count as having the role.
         let over = |node| Command::LeaseOver { node, session: 1, at_ms: 0, reason: String::new() };
         state.apply(205, &off(2, &[])).unwrap();
         state.apply(206, &over(2)).unwrap();
         assert!(state.apply(207, &off(4, &[data])).is_err());
-        // What is gone for good is forgotten.
+        // The settings of a removed node are discarded.
         state.apply(208, &over(3)).unwrap();
         state.apply(209, &Command::Remove { node: 3 }).unwrap();
         assert!(state.roles.off.is_empty());
@@ -236,7 +241,7 @@ mod tests {
     #[test]
     fn two_other_nodes_keep_a_whole_copy() {
         let mut state = owned();
-        assert_eq!(state.apply(201, &bare(4, true)), Err(Refused::FewCopies(4)), "the database is elsewhere");
+        assert_eq!(state.apply(201, &bare(4, true)), Err(Refused::FewCopies(4)), "the database is external");
         let mut group = Group::new(2);
         group.members = [2, 3, 4].map(|node| (node, Member { verified: true })).into();
         state.group = Some(group);
@@ -246,11 +251,11 @@ mod tests {
         let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
         let mut one_dies = state.clone();
         one_dies.apply(204, &over).unwrap();
-        assert!(!one_dies.sheds_copy(4), "it is needed until the other one is back");
+        assert!(!one_dies.sheds_copy(4), "the copy is needed until the failed node returns");
         assert_eq!(state.apply(204, &bare(3, true)), Err(Refused::FewCopies(3)));
         assert_eq!(state.apply(205, &bare(4, false)), Ok(Applied::Done));
         state.group.as_mut().unwrap().members.insert(2, Member::default());
-        assert_eq!(state.apply(206, &bare(3, true)), Err(Refused::FewCopies(3)), "one is not whole yet");
+        assert_eq!(state.apply(206, &bare(3, true)), Err(Refused::FewCopies(3)), "one copy is not verified yet");
     }
 
     #[test]
@@ -265,7 +270,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever comes: an exception names a live node that is not the owner, and epochs only grow.
+        /// For any sequence of commands, an exception names a live node other than the owner, and epochs only
+        /// increase.
         #[test]
         fn exceptions_stay_exceptions(steps in prop::collection::vec((0u8..6, 0u16..4, 2u64..5), 1..100)) {
             let mut state = owned();

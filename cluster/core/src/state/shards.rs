@@ -6,27 +6,27 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// A shard.
+/// The ownership of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
-    /// 0 = none.
+    /// The owning node, or 0 if there is none.
     pub owner: NodeId,
-    /// Epoch of the owner.
+    /// The epoch of the current ownership.
     pub epoch: u64,
-    /// Highest epoch ever named, by an owner or a move.
+    /// The highest epoch ever assigned to an owner or reserved for a move.
     pub named: u64,
-    /// New owner of the move under way, with `named` as its epoch.
+    /// The target of the move in progress, whose epoch is `max_epoch`.
     pub to: Option<NodeId>,
 }
 
-/// All shards, by number: always [`SHARDS`] of them.
+/// All shards, indexed by number. There are always [`SHARDS`] of them.
 ///
-/// Clones share them until one of them changes a shard: a state is cloned for every entry, and few entries change any.
+/// Clones are copy-on-write, because the state is cloned for every entry and few entries change a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shards(Arc<Vec<Shard>>);
 
 impl Shards {
-    /// Whether both are one and the same, which says at once that they are equal.
+    /// Returns whether both share the same allocation, which is a fast proof that they are equal.
     #[must_use]
     pub fn shared(&self, other: &Shards) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -62,7 +62,7 @@ impl<'a> Deserialize<'a> for Shards {
     fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Shards, D::Error> {
         let shards: Vec<Shard> = Vec::deserialize(from)?;
         if shards.len() != SHARDS {
-            return Err(D::Error::custom(format!("{} shards instead of {SHARDS}", shards.len())));
+            return Err(D::Error::custom(format!("expected {SHARDS} shards, found {}", shards.len())));
         }
         Ok(Shards(Arc::new(shards)))
     }

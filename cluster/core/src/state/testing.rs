@@ -1,10 +1,10 @@
-//! Clusters to begin tests with, here and in the crates that use this one.
-#![allow(clippy::unwrap_used, clippy::missing_panics_doc)] // for tests alone
+//! Cluster states for tests in this crate and in the crates that depend on it.
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc)] // test helpers only
 
 use super::{Applied, ClusterState, Command};
 use elpis_node_api::NodeId;
 
-/// The entry that admits node `nID`.
+/// Returns the command that admits the node named `n<id>`.
 pub fn admit(id: NodeId) -> Command {
     Command::AdmitNode {
         uuid: format!("u{id}"),
@@ -18,7 +18,7 @@ pub fn admit(id: NodeId) -> Command {
     }
 }
 
-/// So many admitted nodes, ids from 2, not up yet.
+/// Returns a state with `nodes` admitted nodes, with IDs from 2, that are not up yet.
 pub fn admitted(nodes: u64) -> ClusterState {
     let mut state = ClusterState::new();
     state.apply(1, &Command::InitCluster { uuid: "u".into(), name: "c".into() }).unwrap();
@@ -28,7 +28,8 @@ pub fn admitted(nodes: u64) -> ClusterState {
     state
 }
 
-/// So many live nodes, ids from 2, without shards; indexes up to 199 are used.
+/// Returns a state with `nodes` live nodes, with IDs from 2, that own no shards. Log indexes up to 199 are in
+/// use.
 pub fn live(nodes: u64) -> ClusterState {
     let mut state = admitted(nodes);
     for id in 2..2 + nodes {

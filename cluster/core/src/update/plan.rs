@@ -1,4 +1,4 @@
-//! What the master orders while a rollout goes on, and what stands against one. PURE.
+//! Plans the master's commands during a rollout, and checks what prevents one from starting. Pure.
 
 use super::rollout::{Entry, Image, Rollout, Step, Turn};
 use crate::database;
@@ -8,55 +8,56 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 const MINUTE_MS: i64 = 60_000;
-/// A node is watched for so long, unless somebody wants another time: the cluster has to be well without a break.
+/// The default time for which an updated node is observed. The cluster must be healthy for the whole period.
 pub const WATCH_MS: i64 = MINUTE_MS;
-/// All nodes have so long to take the image.
+/// The time allowed for all nodes to fetch the image.
 const TAKE_MS: i64 = 30 * MINUTE_MS;
-/// The first turn waits so much longer for a cluster that can lose a node.
+/// The additional time that the first node's update waits for the cluster to tolerate a node failure.
 const CALM_MS: i64 = 15 * MINUTE_MS;
 const WRITE_MS: i64 = 20 * MINUTE_MS;
 const DRAIN_MS: i64 = 10 * MINUTE_MS;
-/// Three starts that hang until their trial is over, and the old version again.
+/// Enough time for three boots that hang until their trial period ends, plus a boot of the old version.
 const RESTART_MS: i64 = 60 * MINUTE_MS;
 const SETTLE_MS: i64 = 15 * MINUTE_MS;
-/// The next turn waits so long for a second copy of the history database. Old samples may be out of sight for a while, an
-/// update that stops needs somebody.
+/// How long the next node's update waits for a second copy of the history database. The wait is limited
+/// because temporarily unavailable old samples are acceptable, whereas a stopped update needs an operator.
 const OLD_SAMPLES_MS: i64 = 10 * MINUTE_MS;
-/// The primary is moved again when it came back for so long.
+/// The delay before the primary is moved again if it is still, or again, on the node.
 const SWITCH_MS: i64 = 30_000;
-/// Room on the disk beside the image.
+/// The free disk space required in addition to the image.
 const ROOM: u64 = 64 << 20;
-/// What a turn takes, about: writing, two starts of services, and the time in which it is watched.
+/// The estimated time per node for writing the image and starting the services twice. The observation time is
+/// added to it.
 const TURN_S: u64 = 120;
 
-/// What a node tells of its versions, with its renewals.
+/// The version and update status that a node reports with its renewals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Seen {
-    /// The version that runs.
+    /// The running version.
     pub runs: String,
-    /// That has shown that it works.
+    /// Whether the running version has passed its trial period.
     pub kept: bool,
-    /// SHA-256 of the image that it holds, whole and signed; empty = none.
+    /// The SHA-256 of the complete, signed image that the node holds. Empty if it holds none.
     pub holds: String,
     /// The version of that image.
     pub version: String,
     pub bytes: u64,
-    /// The version that the next start runs.
+    /// The version that the next boot will run.
     pub written: String,
-    /// What it does with an image now, for people.
+    /// A human-readable description of what the node is currently doing with an image.
     pub doing: String,
-    /// Why it could not do what was ordered last; empty = it could, or goes on.
+    /// The reason why the last command failed. Empty if it succeeded or is still in progress.
     pub failed: String,
-    /// A newer version that did not work: this start runs the older one again.
+    /// The newer version that failed, if this boot rolled back to the older one.
     pub fell_back: String,
-    /// Why this machine cannot be updated; empty = it can.
+    /// The reason why this machine cannot be updated. Empty if it can.
     pub refuses: String,
-    /// Free where images are kept.
+    /// The free space in the directory that stores images, in bytes.
     pub room_bytes: u64,
 }
 
-/// What a node is to do with an image.
+/// The action that a node should take with an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Act {
@@ -65,39 +66,40 @@ pub enum Act {
     Restart,
 }
 
-/// An order to a node. It is repeated until it is obeyed.
+/// An update command for a node. It is repeated until the node has carried it out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     pub image: Image,
-    /// The node that it takes the image from.
+    /// The node to fetch the image from.
     pub holder: NodeId,
     pub act: Act,
-    /// Which rollout: what failed in an older one says nothing.
+    /// The start time that identifies the rollout. Failures from an earlier rollout are irrelevant.
     pub begun_ms: i64,
 }
 
-/// One moment, as the master sees it.
+/// The master's view of the cluster at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight<'a> {
     pub state: &'a ClusterState,
     pub seen: &'a BTreeMap<NodeId, Seen>,
-    /// The master itself.
+    /// The master's node ID.
     pub me: NodeId,
-    /// So many nodes may be lost, and why not more.
+    /// The number of node failures that the cluster tolerates, and the reason why it is not higher.
     pub can_lose: usize,
     pub reason: &'a str,
-    /// Cluster time, Unix milliseconds.
+    /// Cluster time, in Unix milliseconds.
     pub now_ms: i64,
 }
 
-/// What follows from a look.
+/// The result of one planning round.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Next {
     pub orders: BTreeMap<NodeId, Order>,
     pub command: Option<Command>,
 }
 
-/// Who would be updated, in order: followers first, the database's primary after them, the master last.
+/// Returns the nodes that would be updated, in order: followers first, then the primary database's node, and
+/// the master last.
 #[must_use]
 pub fn turns(sight: &Sight<'_>, image: &Image) -> Vec<Turn> {
     let primary = sight.state.group.as_ref().map(|group| group.primary);
@@ -119,19 +121,19 @@ pub fn turns(sight: &Sight<'_>, image: &Image) -> Vec<Turn> {
     turns
 }
 
-/// About how long these turns take, in seconds.
+/// Returns the estimated time to update `node_count` nodes, in seconds.
 #[must_use]
 pub fn seconds(turns: usize, watch_ms: i64) -> u64 {
     let turn = TURN_S + u64::try_from(watch_ms / 1_000).unwrap_or(0);
     turn.saturating_mul(u64::try_from(turns).unwrap_or(u64::MAX))
 }
 
-/// All that stands against a rollout now; empty = nothing.
+/// Returns all reasons why a rollout cannot start now. The list is empty if it can.
 #[must_use]
 pub fn against(sight: &Sight<'_>, image: &Image, with_pause: bool) -> Vec<String> {
     let mut reasons = Vec::new();
     if let Some(going) = sight.state.rollout.as_ref().filter(|rollout| rollout.goes_on()) {
-        reasons.push(format!("an update to {} goes on", going.image.version));
+        reasons.push(format!("an update to {} is in progress", going.image.version));
     }
     for (id, node) in sight.state.members() {
         let name = &node.name;
@@ -140,13 +142,14 @@ pub fn against(sight: &Sight<'_>, image: &Image, with_pause: bool) -> Vec<String
             continue;
         }
         let Some(seen) = sight.seen.get(&id) else {
-            reasons.push(format!("{name} does not say which version it runs: is it an appliance?"));
+            reasons.push(format!("{name} does not report its version: check that it is an appliance"));
             continue;
         };
-        // Also one that runs the image's version: while it is on trial it may start anew by itself beside another.
+        // This also applies to a node that already runs the image's version: during its trial period it may
+        // restart on its own while another node is down.
         if seen.refuses.is_empty() && !seen.kept {
             reasons.push(format!(
-                "{name} runs {}, which has not shown yet that it works: wait some minutes",
+                "{name} runs {}, which is still in its trial period: wait a few minutes",
                 seen.runs
             ));
         }
@@ -158,32 +161,32 @@ pub fn against(sight: &Sight<'_>, image: &Image, with_pause: bool) -> Vec<String
         }
         if seen.holds != image.sha256 && seen.room_bytes < image.bytes + ROOM {
             let (has, needs) = (seen.room_bytes >> 20, (image.bytes + ROOM) >> 20);
-            reasons.push(format!("{name} has {has} MiB of room for the image, {needs} are needed"));
+            reasons.push(format!("{name} has {has} MiB free for the image, but {needs} MiB are required"));
         }
     }
     if turns(sight, image).is_empty() {
-        reasons.push(format!("all nodes run {} already", image.version));
+        reasons.push(format!("all nodes already run {}", image.version));
     } else if sight.can_lose == 0 && !with_pause {
         reasons.push(format!(
-            "the cluster cannot lose a node now ({}), so monitoring would pause while one starts anew; `--with-pause` \
-             allows that",
+            "the cluster cannot tolerate a node failure now ({}), so monitoring would pause while a \
+             node restarts; use `--with-pause` to allow this",
             sight.reason
         ));
     }
     reasons
 }
 
-/// The master's memory of a rollout; empty in every new term.
+/// The master's in-memory state for a rollout, which is reset in every new term.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
-    /// Since when the cluster has been well while a node is watched, or has not been.
+    /// Since when the cluster has been healthy, or unhealthy, while a node is being observed.
     well_since: Option<i64>,
     unwell_since: Option<i64>,
     switched: Option<i64>,
 }
 
 impl Planner {
-    /// Looks at everything. Call it every second or so.
+    /// Runs one planning round. Call this about once per second.
     pub fn next(&mut self, sight: &Sight<'_>) -> Next {
         let Some(rollout) = sight.state.rollout.as_ref().filter(|rollout| rollout.goes_on()) else {
             *self = Planner::default();
@@ -203,7 +206,8 @@ impl Planner {
         next
     }
 
-    /// One look at the node in turn: what is written down, or why it all stops.
+    /// Plans the current node's update. Returns the command to propose, if any, or the reason to stop the
+    /// rollout.
     fn turn(
         &mut self,
         sight: &Sight<'_>,
@@ -213,7 +217,7 @@ impl Planner {
     ) -> Result<Option<Command>, String> {
         let (id, version) = (turn.node, &rollout.image.version);
         let member = sight.state.members().find(|(member, _)| *member == id).map(|(_, node)| node);
-        let node = member.ok_or_else(|| format!("node {id} is no member any more"))?;
+        let node = member.ok_or_else(|| format!("node {id} is no longer a member"))?;
         let name = &node.name;
         let seen = sight.seen.get(&id).cloned().unwrap_or_default();
         let well =
@@ -221,7 +225,7 @@ impl Planner {
         let (runs_new, at_ms) = (seen.runs == *version, sight.now_ms);
         let waited = at_ms - turn.since_ms;
         let in_time = |limit: i64, what: &str| match waited > limit {
-            true => Err(format!("{name} {what} for {} minutes", limit / MINUTE_MS)),
+            true => Err(format!("timed out after {} minutes: {name} {what}", limit / MINUTE_MS)),
             false => Ok(()),
         };
         let go = |step| Command::Update(Entry::Go { node: id, step, at_ms });
@@ -236,15 +240,15 @@ impl Planner {
                 if !self.taken(sight, rollout, next)? {
                     return Ok(None);
                 }
-                // This wait begins with the end of the turn before, or of taking.
+                // This wait starts when the previous node's update ends, or when fetching does.
                 if !well && at_ms - rollout.moved_ms() > TAKE_MS + CALM_MS {
-                    return Err(format!("the cluster cannot lose a node: {}", sight.reason));
+                    return Err(format!("the cluster cannot tolerate a node failure: {}", sight.reason));
                 }
                 Ok(well.then(|| go(Step::Writes)))
             }
             Step::Writes => {
                 if runs_new || seen.written == *version {
-                    // One that nobody can stand in for is not drained.
+                    // Do not drain a node if no other node can take over its work.
                     let helped = takers(sight.state, id).next().is_some();
                     let drain = helped && !node.draining;
                     let drain = drain.then_some(Command::Drain { node: id });
@@ -253,7 +257,7 @@ impl Planner {
                 if !seen.failed.is_empty() {
                     return Err(format!("{name} cannot write the image: {}", seen.failed));
                 }
-                in_time(WRITE_MS, "has been writing the image")?;
+                in_time(WRITE_MS, "is still writing the image")?;
                 next.orders.insert(id, order(Act::Write));
                 Ok(None)
             }
@@ -262,11 +266,12 @@ impl Planner {
                     in_time(DRAIN_MS, &why)?;
                     return Ok(self.switch(sight, id));
                 }
-                // Much may have happened since its turn began, and the primary that was moved needs a second copy first.
+                // Check again, because much may have changed since this node's update began, and a primary
+                // that was just moved needs a second copy first.
                 if !well {
                     in_time(
                         DRAIN_MS,
-                        &format!("cannot start anew: the cluster cannot lose it ({})", sight.reason),
+                        &format!("cannot restart because the cluster cannot tolerate a node failure ({})", sight.reason),
                     )?;
                     return Ok(None);
                 }
@@ -279,10 +284,10 @@ impl Planner {
                     return Ok(Some(batch(undrain.into_iter().chain([go(Step::Settles)]))));
                 }
                 if !runs_new && !seen.fell_back.is_empty() {
-                    return Err(format!("{version} did not work on {name}, which runs {} again", seen.runs));
+                    return Err(format!("{version} failed on {name}, which rolled back to {}", seen.runs));
                 }
                 if !runs_new && !seen.failed.is_empty() {
-                    return Err(format!("{name} cannot start anew: {}", seen.failed));
+                    return Err(format!("{name} cannot restart: {}", seen.failed));
                 }
                 in_time(RESTART_MS, "has not come back with the new version")?;
                 if well && node.live() && !runs_new && seen.written == *version {
@@ -293,10 +298,10 @@ impl Planner {
             Step::Settles => {
                 let back = node.live() && runs_new;
                 let why = match back {
-                    false => Some(format!("is not back with {version}")),
-                    true if !well => Some(format!("works, but the cluster is not well ({})", sight.reason)),
+                    false => Some(format!("is not online with {version}")),
+                    true if !well => Some(format!("is running, but the cluster is unhealthy ({})", sight.reason)),
                     true if !copied(sight.state, id) => {
-                        Some("works, but its copy of the database is not back".to_owned())
+                        Some("is running, but its copy of the database has not recovered".to_owned())
                     }
                     true => None,
                 };
@@ -304,7 +309,7 @@ impl Planner {
                     self.well_since = None;
                     let since = *self.unwell_since.get_or_insert(at_ms);
                     return match at_ms - since > SETTLE_MS {
-                        true => Err(format!("{name} {why} for {} minutes", SETTLE_MS / MINUTE_MS)),
+                        true => Err(format!("timed out after {} minutes: {name} {why}", SETTLE_MS / MINUTE_MS)),
                         false => Ok(None),
                     };
                 }
@@ -317,7 +322,8 @@ impl Planner {
         }
     }
 
-    /// Whether everybody holds the image; nothing else begins before.
+    /// Returns whether every waiting node holds the image, and commands the others to fetch it. No other step
+    /// starts before then.
     fn taken(&self, sight: &Sight<'_>, rollout: &Rollout, next: &mut Next) -> Result<bool, String> {
         let mut missing = None;
         for turn in rollout.turns.iter().filter(|turn| turn.step == Step::Waits) {
@@ -327,7 +333,7 @@ impl Planner {
                 continue;
             }
             if let Some(seen) = seen.filter(|seen| !seen.failed.is_empty()) {
-                return Err(format!("{name} cannot take the image: {}", seen.failed));
+                return Err(format!("{name} cannot fetch the image: {}", seen.failed));
             }
             next.orders.insert(
                 turn.node,
@@ -340,44 +346,44 @@ impl Planner {
             );
             missing.get_or_insert(name);
         }
-        // Of the beginning, or the end of the turn before.
+        // The timeout runs from the start of the rollout, or from the end of the previous node's update.
         match missing {
             Some(name) if sight.now_ms - rollout.moved_ms() > TAKE_MS => {
-                Err(format!("{name} has not taken the image for {} minutes", TAKE_MS / MINUTE_MS))
+                Err(format!("timed out after {} minutes: {name} has not fetched the image", TAKE_MS / MINUTE_MS))
             }
             missing => Ok(missing.is_none()),
         }
     }
 
-    /// What the node still has, in words; `None` = it may start anew.
+    /// Describes the work that the node still has. Returns `None` if the node may restart.
     fn holds_still(&self, sight: &Sight<'_>, rollout: &Rollout, id: NodeId) -> Option<String> {
         let state = sight.state;
         takers(state, id).next()?;
         let leads = sight.me == id;
         let group = state.group.as_ref();
         let primary = group.is_some_and(|group| group.primary == id || group.failing_over);
-        // Where nobody holds every commit the primary stays, and writing pauses with it.
+        // If no replica is sure to hold every commit, the primary stays, and writes pause while it restarts.
         let stays =
             rollout.with_pause && group.is_some_and(|group| heir(state, id).is_none() && !group.failing_over);
         if state.shards.iter().any(|shard| shard.owner == id || shard.to == Some(id)) {
-            return Some("has kept some of its shards".to_owned());
+            return Some("still owns shards".to_owned());
         }
         if state.jobs.values().any(|job| job.node == id) {
-            return Some("has kept a job".to_owned());
+            return Some("still runs a job".to_owned());
         }
         if primary && !stays {
-            return Some("has kept the database's primary".to_owned());
+            return Some("still runs the primary database".to_owned());
         }
-        leads.then(|| "has stayed the master".to_owned())
+        leads.then(|| "is still the master".to_owned())
     }
 
-    /// Moves the primary away from the node, when it is there.
+    /// Returns the command that moves the primary off the node, if the primary is there.
     fn switch(&mut self, sight: &Sight<'_>, id: NodeId) -> Option<Command> {
         let group = sight.state.group.as_ref()?;
         if group.primary != id || group.failing_over {
             return None;
         }
-        // First the work, then the database.
+        // Move the shards first, then the database.
         let busy = sight.state.shards.iter().any(|shard| shard.owner == id);
         if busy || self.switched.is_some_and(|at| sight.now_ms - at < SWITCH_MS) {
             return None;
@@ -389,11 +395,11 @@ impl Planner {
     }
 }
 
-/// Ends a rollout that goes on, and gives the node in turn its work back.
+/// Returns the command that stops the rollout in progress and undrains the current node.
 #[must_use]
 pub fn stop(sight: &Sight<'_>, turn: Option<&Turn>, why: String) -> Command {
     let undrain = turn.filter(|turn| turn.step > Step::Writes && !turn.drained);
-    // One that was removed meanwhile has none to get.
+    // A node that has been removed in the meantime cannot be undrained.
     let drains = |turn: &&Turn| sight.state.members().any(|(id, node)| id == turn.node && node.draining);
     let undrain = undrain.filter(drains);
     let undrain = undrain.map(|turn| Command::Undrain { node: turn.node });
@@ -401,7 +407,7 @@ pub fn stop(sight: &Sight<'_>, turn: Option<&Turn>, why: String) -> Command {
     batch(undrain.into_iter().chain([stop]))
 }
 
-/// One command as itself: batches do not nest.
+/// Combines commands into a batch. A single command is returned as it is, because batches cannot be nested.
 fn batch(commands: impl IntoIterator<Item = Command>) -> Command {
     let mut commands: Vec<Command> = commands.into_iter().collect();
     match commands.len() {
@@ -410,27 +416,28 @@ fn batch(commands: impl IntoIterator<Item = Command>) -> Command {
     }
 }
 
-/// Who could take the node's work.
+/// Returns the nodes that could take over this node's work.
 fn takers(state: &ClusterState, id: NodeId) -> impl Iterator<Item = (NodeId, &Node)> {
     state.members().filter(move |(other, node)| *other != id && node.live() && !node.draining)
 }
 
-/// Whether the history database has lost its second copy, or makes it.
+/// Returns whether the history database has lost its second copy or is still creating it.
 fn old_samples_have_one_copy(state: &ClusterState) -> bool {
     let history = state.history.as_ref().filter(|history| !history.rests);
     history.is_some_and(|history| history.group.members.len() > 1 && history.group.ack_set.is_empty())
 }
 
-/// Whether the node's copy of the database counts again: the next one's may be needed.
+/// Returns whether the node's copy of the database is in service again. This must hold before the next node's
+/// copy goes offline.
 fn copied(state: &ClusterState, id: NodeId) -> bool {
     state.group.as_ref().is_none_or(|group| {
         let counts = |node| group.primary == node || group.ack_set.contains(&node);
-        // Beyond a primary and two others, nobody has to.
+        // Only the primary and two replicas have to be in service.
         counts(id) || group.ack_set.len() >= 2 || !group.members.contains_key(&id)
     })
 }
 
-/// Who could be the database's primary in its place.
+/// Returns a node that could replace this one as the primary database.
 fn heir(state: &ClusterState, id: NodeId) -> Option<NodeId> {
     let heirs: BTreeSet<NodeId> = state.group.as_ref()?.heirs().into_iter().collect();
     takers(state, id).map(|(other, _)| other).find(|other| heirs.contains(other))

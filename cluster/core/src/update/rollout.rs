@@ -1,87 +1,87 @@
-//! What the cluster agrees on: which image, whose turn it is, and how far that node is. PURE.
+//! The agreed state of a rollout: the image, the node being updated, and its progress. Pure.
 
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Longest reason that is kept, in characters.
+/// The maximum length of a stored reason, in characters.
 pub const MAX_WORDS: usize = 400;
 
 /// An image that nodes are updated with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     pub version: String,
-    /// SHA-256 of the whole file, hex.
+    /// The SHA-256 of the whole file, in hex.
     pub sha256: String,
     pub bytes: u64,
 }
 
-/// How far a node is.
+/// The progress of a node's update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
-    /// It may take the image, nothing else.
+    /// The node may fetch the image, but do nothing else.
     Waits,
-    /// It writes the image beside the version that runs.
+    /// The node is writing the image next to the running version.
     Writes,
-    /// It gives its work away.
+    /// The node is being drained.
     Drains,
-    /// It starts anew.
+    /// The node is restarting.
     Restarts,
-    /// It has its work again, and shows that it works.
+    /// The node has resumed its work and is being observed.
     Settles,
     Done,
 }
 
 impl Step {
-    /// For people.
+    /// Returns a human-readable description of the step.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
-            Step::Waits => "waits",
-            Step::Writes => "writes the image",
-            Step::Drains => "gives its work away",
-            Step::Restarts => "starts anew",
-            Step::Settles => "works again, is watched",
+            Step::Waits => "waiting",
+            Step::Writes => "writing the image",
+            Step::Drains => "draining",
+            Step::Restarts => "restarting",
+            Step::Settles => "online, being observed",
             Step::Done => "done",
         }
     }
 }
 
-/// A node's turn.
+/// The update of one node within a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
     pub node: NodeId,
-    /// The version that it ran before.
+    /// The version that the node ran before the update.
     pub from: String,
-    /// It was drained before, and stays so.
+    /// Whether the node was already drained before the rollout. If so, it stays drained.
     pub drained: bool,
     pub step: Step,
-    /// Cluster time at which this step began, Unix milliseconds.
+    /// The cluster time at which this step began, in Unix milliseconds.
     pub since_ms: i64,
 }
 
-/// The last rollout: one that goes on, stopped, or is over.
+/// The most recent rollout, which may be in progress, stopped or complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
     pub image: Image,
-    /// The node that had the image first; the others take it from there.
+    /// The node that had the image first. The other nodes fetch it from there.
     pub holder: NodeId,
-    /// In order.
+    /// The node updates, in order.
     pub turns: Vec<Turn>,
-    /// A cluster that cannot lose a node pauses meanwhile, and somebody wanted that.
+    /// Whether the operator accepted that monitoring pauses if the cluster cannot tolerate a node failure.
     pub with_pause: bool,
-    /// Each node is watched for so long with its new version before the next one's turn.
+    /// How long each node is observed on its new version before the next node is updated.
     pub watch_ms: i64,
-    /// Cluster time, Unix milliseconds.
+    /// The start time: cluster time, in Unix milliseconds.
     pub begun_ms: i64,
-    /// When it stopped or was over.
+    /// When the rollout stopped or completed.
     pub ended_ms: Option<i64>,
-    /// Why it stopped; `None` at its end: all went well.
+    /// The reason why the rollout stopped. `None` after the end means that it succeeded.
     pub stopped: Option<String>,
 }
 
-/// A change of it.
+/// A Raft entry that changes the rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
     Begin {
@@ -92,13 +92,13 @@ pub enum Entry {
         watch_ms: i64,
         at_ms: i64,
     },
-    /// The node goes on to this step, from the one before.
+    /// Advances the node to this step from the preceding one.
     Go {
         node: NodeId,
         step: Step,
         at_ms: i64,
     },
-    /// Everybody is done.
+    /// All nodes have been updated.
     End {
         at_ms: i64,
     },
@@ -121,14 +121,14 @@ impl fmt::Display for Entry {
     }
 }
 
-/// Why an entry is not taken.
+/// The reason why an entry was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
-    #[error("an update to {0} goes on: stop it first with `elpis update stop`")]
+    #[error("an update to {0} is in progress: stop it first with `elpis update stop`")]
     GoesOn(String),
-    #[error("no update goes on")]
+    #[error("no update is in progress")]
     Nothing,
-    #[error("no node is to be updated")]
+    #[error("there are no nodes to update")]
     Nobody,
 }
 
@@ -138,22 +138,24 @@ impl Rollout {
         self.ended_ms.is_none()
     }
 
-    /// Whose turn it is.
+    /// Returns the update of the current node: the first one that is not done.
     #[must_use]
     pub fn current(&self) -> Option<&Turn> {
         self.turns.iter().find(|turn| turn.step != Step::Done)
     }
 
-    /// When the last step of any node began.
+    /// Returns when the latest step of any node began.
     #[must_use]
     pub fn moved_ms(&self) -> i64 {
         self.turns.iter().map(|turn| turn.since_ms).max().unwrap_or(self.begun_ms)
     }
 
-    /// Applies an entry; `Ok(false)` = it changes nothing, for it is stale or was applied before.
+    /// Applies an entry. Returns `Ok(false)` if the entry has no effect because it is stale or was already
+    /// applied.
     ///
     /// # Errors
-    /// It does not fit at all.
+    /// If the entry starts a rollout without nodes or while another is in progress, or if it needs a rollout
+    /// and none is in progress.
     pub fn apply(rollout: &mut Option<Rollout>, entry: &Entry) -> Result<bool, Refused> {
         let going = rollout.as_mut().filter(|rollout| rollout.goes_on());
         match (entry, going) {
@@ -176,7 +178,7 @@ impl Rollout {
             (_, None) => Err(Refused::Nothing),
             (Entry::Go { node, step, at_ms }, Some(going)) => {
                 let turn = going.turns.iter_mut().find(|turn| turn.step != Step::Done);
-                // One step after the other, and only of the node in turn.
+                // Only the current node may advance, and only by one step.
                 let Some(turn) = turn.filter(|turn| turn.node == *node && turn.step as u8 + 1 == *step as u8)
                 else {
                     return Ok(false);
@@ -228,13 +230,13 @@ mod tests {
         assert_eq!(Rollout::apply(&mut rollout, &begin(&[3, 2])), Ok(true));
         assert_eq!(Rollout::apply(&mut rollout, &begin(&[3])), Err(Refused::GoesOn("2".into())));
         let go = |rollout: &mut _, node, step| Rollout::apply(rollout, &Entry::Go { node, step, at_ms: 7 });
-        assert_eq!(go(&mut rollout, 2, Step::Writes), Ok(false), "not its turn");
-        assert_eq!(go(&mut rollout, 3, Step::Drains), Ok(false), "a step is left out");
+        assert_eq!(go(&mut rollout, 2, Step::Writes), Ok(false), "node 2 is not the current node");
+        assert_eq!(go(&mut rollout, 3, Step::Drains), Ok(false), "a step is skipped");
         for node in [3, 2] {
             assert_eq!(Rollout::apply(&mut rollout, &Entry::End { at_ms: 8 }), Ok(false));
             for step in [Step::Writes, Step::Drains, Step::Restarts, Step::Settles, Step::Done] {
                 assert_eq!(go(&mut rollout, node, step), Ok(true), "{node} {step:?}");
-                assert_eq!(go(&mut rollout, node, step), Ok(false), "a second time");
+                assert_eq!(go(&mut rollout, node, step), Ok(false), "the entry is repeated");
             }
         }
         assert_eq!(Rollout::apply(&mut rollout, &Entry::End { at_ms: 8 }), Ok(true));

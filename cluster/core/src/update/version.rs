@@ -1,6 +1,7 @@
-//! Versions in their order. PURE.
+//! Version ordering. Pure.
 
-/// Whether one version comes after another: by its numbers, 0.10 after 0.9; what stands behind `~` came before it.
+/// Returns whether `candidate` is a newer version than `other`. Components are compared numerically, so 0.10
+/// is newer than 0.9. A suffix after `~` marks a pre-release, which is older than the version without it.
 #[must_use]
 pub fn is_newer(one: &str, other: &str) -> bool {
     let numbers = |text: &str| -> Vec<u64> {

@@ -1,10 +1,10 @@
-//! Who could lead in the place of a primary that is short of room.
+//! Chooses a successor for a primary that is low on disk space.
 
 use super::{Group, Report, Room};
 use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 
-/// Heirs whose disk has more room than the primary's.
+/// Returns the failover candidates whose disk is at a better level than the primary's.
 pub(super) fn roomier<'a>(
     group: &Group,
     current: &'a BTreeMap<NodeId, &'a Report>,
@@ -17,15 +17,16 @@ pub(super) fn roomier<'a>(
         .map(|(node, report)| (*node, *report))
 }
 
-/// The heir to whom a primary that still works, but whose disk is critical, hands over. `near`: an applied position is
-/// near enough. Nobody where no disk has more room: it would come back.
+/// Returns the candidate that should take over from a working primary whose disk is critical. `is_caught_up`
+/// returns whether an applied position is recent enough. Returns `None` if no disk has more space, because
+/// the primary would only move back.
 pub(super) fn next_with_room(
     group: &Group,
     current: &BTreeMap<NodeId, &Report>,
     near: impl Fn(u64) -> bool,
 ) -> Option<NodeId> {
     let room = current.get(&group.primary).map_or(Room::Enough, |head| head.local.room);
-    // Where one acknowledges of several the move would leave one copy for a while.
+    // If only one of several replicas acknowledges, a switchover would temporarily leave a single copy.
     let one_left = group.ack_set.len() < 2 && group.members.len() > 2;
     if room < Room::Critical || (one_left && room < Room::Full) {
         return None;
@@ -33,7 +34,8 @@ pub(super) fn next_with_room(
     ready(roomier(group, current), near)
 }
 
-/// Who of these could lead at once; of several the one with most room.
+/// Returns the candidate that could take over immediately. Among several, picks the one with the best disk
+/// level.
 pub(super) fn ready<'a>(
     among: impl Iterator<Item = (NodeId, &'a Report)>,
     near: impl Fn(u64) -> bool,

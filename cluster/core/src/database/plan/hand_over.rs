@@ -1,11 +1,13 @@
-//! A switchover by order: before all others freeze, the heir receives what the primary still has. PURE.
+//! Planned switchover: before the replicas freeze, the successor receives the primary's remaining
+//! transactions. Pure.
 
 use super::Report;
 use crate::database::group::Group;
 use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 
-/// Whether the heir that is wanted still lacks what a primary has that gives its place away by order.
+/// Returns whether a planned switchover is still waiting for the preferred candidate to receive all of the
+/// primary's transactions.
 pub(super) fn is_on(group: &Group, current: &BTreeMap<NodeId, &Report>) -> bool {
     let Some(heir) = group.prefer.filter(|heir| group.heirs().contains(heir)) else { return false };
     match (current.get(&group.primary), current.get(&heir)) {
@@ -25,7 +27,7 @@ mod tests {
     use crate::database::plan::{Order, Planner};
     use crate::database::room::Room::Enough;
 
-    /// What was acknowledged in between would be lost: a report of the freeze may still be on its way.
+    /// A report of the freeze may still be in flight, so commits acknowledged after resuming would be lost.
     #[test]
     fn nobody_who_may_have_frozen_is_told_to_follow_again() {
         let mut world = World::new([Enough; 3]);
@@ -45,8 +47,8 @@ mod tests {
         let freeze = Order::Freeze { epoch };
         let mut began_it = world.planner.clone();
         assert_eq!(look(&mut began_it, true), Some(follow));
-        assert_eq!(look(&mut began_it, false), Some(freeze.clone()), "it receives nothing any more");
-        assert_eq!(look(&mut began_it, true), Some(freeze.clone()), "back from a freeze");
-        assert_eq!(look(&mut Planner::default(), true), Some(freeze), "a new leader does not know of one");
+        assert_eq!(look(&mut began_it, false), Some(freeze.clone()), "the replica is no longer receiving");
+        assert_eq!(look(&mut began_it, true), Some(freeze.clone()), "a freeze must not be undone");
+        assert_eq!(look(&mut Planner::default(), true), Some(freeze), "a new leader cannot know whether there was a freeze");
     }
 }

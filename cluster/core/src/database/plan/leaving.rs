@@ -1,4 +1,4 @@
-//! A primary whose node is to keep no copy of the database. PURE.
+//! Chooses a successor for a primary whose node should no longer hold a copy of the database. Pure.
 
 use super::{Report, disk};
 use crate::database::group::Group;
@@ -6,7 +6,7 @@ use crate::database::room::Room;
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The heir to whom it hands over: one that stays.
+/// Returns the candidate that should take over. It must be one that keeps its copy.
 pub(super) fn heir(
     group: &Group,
     current: &BTreeMap<NodeId, &Report>,
@@ -33,17 +33,17 @@ mod tests {
         world.run(2_000, [9, 9, 9]);
         assert_eq!((world.group.members.contains_key(&3), &world.group.ack_set), (false, &[4].into()));
         assert_eq!((world.moves.len(), world.orders.get(&3)), (0, Some(&Order::Kill)));
-        // It gets a copy again, and proves it before it counts.
+        // The node gets a copy again, which is verified before the node joins the ack set.
         world.leaving.clear();
         world.run(2_000, [9, 9, 9]);
         assert_eq!(world.group.ack_set, [3, 4].into());
 
         world.leaving = [2].into();
         world.run(9_000, [9, 9, 9]);
-        assert_eq!(world.moves, [], "no two moves follow at once");
+        assert_eq!(world.moves, [], "no back-to-back switchovers");
         world.run(4_000, [9, 9, 9]);
         let (_, to, why) = world.moves[0];
-        assert_eq!((world.moves.len(), to, why), (1, 3, "its node is to keep no copy"));
+        assert_eq!((world.moves.len(), to, why), (1, 3, "its node is set to hold no database copy"));
         assert!(!world.group.members.contains_key(&2));
     }
 }

@@ -1,4 +1,4 @@
-//! A group of three whose servers do as they are told, for tests of the planner.
+//! A simulated group of three servers that follow every command, for planner tests.
 
 use super::{Order, Planner, Report};
 use crate::database::group::{Entry, Group};
@@ -7,7 +7,7 @@ use crate::database::supervise::{Local, Memory};
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Nodes 2 (primary), 3 and 4, all in the ack set.
+/// Returns a group with node 2 as the primary and nodes 3 and 4 in the ack set.
 fn sync() -> Group {
     let mut group = Group::new(2);
     let entries = [3, 4].map(|node| Entry::Joined { node }).into_iter();
@@ -19,20 +19,20 @@ fn sync() -> Group {
     group
 }
 
-/// A cluster whose servers do as they are told; each has room of its own.
+/// A cluster whose servers follow every command. Each node has its own disk level.
 pub(super) struct World {
     pub(super) group: Group,
     pub(super) planner: Planner,
     pub(super) rooms: BTreeMap<NodeId, Room>,
-    /// The primary's write probe is answered.
+    /// Whether the primary's write probe succeeds.
     pub(super) writes: bool,
-    /// Of those that follow, who gets to the primary.
+    /// The replicas that can reach the primary.
     pub(super) connected: BTreeSet<NodeId>,
-    /// Whose servers answer.
+    /// The nodes whose servers respond.
     pub(super) answering: BTreeSet<NodeId>,
-    /// Who is to keep no copy.
+    /// The nodes that should hold no copy.
     pub(super) leaving: BTreeSet<NodeId>,
-    /// The newest.
+    /// The latest commands.
     pub(super) orders: BTreeMap<NodeId, Order>,
     pub(super) now_ms: i64,
     pub(super) moves: Vec<(i64, NodeId, &'static str)>,
@@ -59,7 +59,7 @@ impl World {
         let leads = node == self.group.primary && !self.group.failing_over;
         let freezes = self.group.failing_over && node != self.group.primary;
         let local = Local {
-            // It is killed before another one opens.
+            // The old primary is killed before the new one opens.
             up: !(self.group.failing_over && node == self.group.primary),
             answers: self.answering.contains(&node),
             instance: 1,
@@ -91,7 +91,7 @@ impl World {
         Report { echo: u64::MAX, local, memory }
     }
 
-    /// Looks every 200 ms; `have` is the position of each node.
+    /// Runs a planning round every 200 ms. `positions` holds each node's position.
     pub(super) fn run(&mut self, ms: i64, have: [u64; 3]) {
         let live: BTreeSet<NodeId> = (2..5).collect();
         let until = self.now_ms + ms;

@@ -5,7 +5,7 @@ fn set(nodes: &[NodeId]) -> BTreeSet<NodeId> {
     nodes.iter().copied().collect()
 }
 
-/// Nodes 2 (primary), 3, 4; in [`Mode::Sync`] 3 and 4 acknowledge.
+/// Returns a group of nodes 2 (primary), 3 and 4. In [`ReplicationMode::Sync`], nodes 3 and 4 acknowledge.
 fn group(mode: Mode) -> Group {
     let mut group = Group::new(2);
     for node in [3, 4] {
@@ -66,18 +66,19 @@ fn who_is_waited_for() {
         waits(group, &set(live), &reports).map(|wait| (wait.on, wait.restarted, wait.best))
     };
     let single = group(Mode::Single);
-    assert_eq!(on(&single, &[2, 3, 4], replica(5)), None, "the primary lives");
+    assert_eq!(on(&single, &[2, 3, 4], replica(5)), None, "the primary is live");
     assert_eq!(on(&single, &[3, 4], replica(5)), Some((set(&[2]), set(&[]), Some(4))));
     assert_eq!(on(&group(Mode::Waiting), &[3, 4], replica(12)), Some((set(&[2]), set(&[]), Some(3))));
-    assert_eq!(on(&group(Mode::Sync), &[3, 4], replica(5)), None, "a failover begins");
+    assert_eq!(on(&group(Mode::Sync), &[3, 4], replica(5)), None, "a normal failover starts");
     let sync = failing(Mode::Sync);
-    assert_eq!(on(&sync, &[3, 4], replica(5)), None, "all of the ack set are there");
+    assert_eq!(on(&sync, &[3, 4], replica(5)), None, "the whole ack set is live");
     assert_eq!(on(&sync, &[3], replica(5)), Some((set(&[2, 4]), set(&[]), Some(3))));
     assert_eq!(on(&sync, &[3, 4], restarted(5)), Some((set(&[2]), set(&[3]), Some(4))));
     assert_eq!(on(&sync, &[3], down(false)), Some((set(&[2, 4]), set(&[3]), None)));
 }
 
-/// Group, who lives, report of node 3 (4 has 9), whom, without whom.
+/// (group, live nodes, report of node 3, node to adopt, nodes declared lost, expected result). Node 4 is at
+/// position 9.
 type Case<'a> = (&'a Group, &'a [NodeId], Report, NodeId, &'a [NodeId], Result<(), Unfit>);
 
 #[test]
@@ -126,7 +127,8 @@ impl Led {
     }
 }
 
-/// Freezes, detaches, and only then is it agreed on; nobody is told to lead before.
+/// The copy is frozen and detached before the promotion is proposed. No node is commanded to lead before
+/// then.
 #[test]
 fn the_planner_adopts_as_it_fails_over() {
     let mut group = group(Mode::Single);
@@ -139,14 +141,14 @@ fn the_planner_adopts_as_it_fails_over() {
     };
     for _ in 0..100 {
         let (entry, order) = led.look();
-        assert_eq!(entry, None, "nothing is chosen without an operator");
+        assert_eq!(entry, None, "no copy is adopted without an operator");
         assert!(matches!(order, Some(Order::Follow { .. })));
     }
     group.apply(&Entry::Adopt { epoch: 2, node: 3, without: set(&[2, 4]) }).unwrap();
     led.group = group;
     assert_eq!(led.look(), (None, Some(Order::Freeze { epoch: 2 })));
     let report = led.reports.get_mut(&3).unwrap();
-    // A restart in between: nothing that it had not applied is there any more, and it starts first.
+    // The server restarts in between. It loses its unapplied transactions and has to be started first.
     *report = down(false);
     assert!(matches!(led.look().1, Some(Order::Follow { acks: true, .. })));
     *led.reports.get_mut(&3).unwrap() = restarted(7);
@@ -156,7 +158,7 @@ fn the_planner_adopts_as_it_fails_over() {
     assert_eq!(led.look(), (None, Some(Order::Detach { epoch: 2, upto: 7 })));
     let report = led.reports.get_mut(&3).unwrap();
     (report.local.source, report.local.binlog_seq, report.memory.detached) = (None, 7, Some(2));
-    // The old one is back in time: nothing has to be given up.
+    // The old primary returns in time, so no data has to be discarded.
     led.live.insert(2);
     led.reports.insert(2, down(false));
     assert!(matches!(led.look().0, Some(Entry::Promoted { primary: 2, .. })));
@@ -164,7 +166,7 @@ fn the_planner_adopts_as_it_fails_over() {
     led.reports.remove(&2);
     let (entry, order) = led.look();
     assert_eq!(entry, Some(Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 }));
-    assert_eq!(order, Some(Order::Detach { epoch: 2, upto: 7 }), "it opens only when it is agreed on");
+    assert_eq!(order, Some(Order::Detach { epoch: 2, upto: 7 }), "the new primary opens only after the promotion is committed");
     led.group.apply(&entry.unwrap()).unwrap();
     led.live.insert(2);
     led.reports.insert(2, replica(20));
@@ -175,7 +177,7 @@ fn the_planner_adopts_as_it_fails_over() {
     );
     assert!(
         matches!(plan.orders.get(&2), Some(Order::Follow { primary: 3, acks: false, verify: true, .. })),
-        "the one before is compared: {plan:?}"
+        "the old primary must be verified: {plan:?}"
     );
 }
 
@@ -190,5 +192,5 @@ fn all_of_the_ack_set_back_makes_the_choice_needless() {
     };
     let reports = BTreeMap::from([(3, frozen(5)), (4, frozen(9))]);
     let plan = Planner::default().plan(&group, &set(&[3, 4]), &reports, 3, |_| false, 0);
-    assert_eq!(plan.orders.get(&4), Some(&Order::Detach { epoch: 2, upto: 9 }), "it has more");
+    assert_eq!(plan.orders.get(&4), Some(&Order::Detach { epoch: 2, upto: 9 }), "node 4 has received more");
 }

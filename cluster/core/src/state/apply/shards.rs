@@ -1,4 +1,4 @@
-//! Who owns a shard, and which moves are under way.
+//! Applies changes to shard ownership and to moves in progress.
 
 use crate::state::{Applied, ClusterState, Shard};
 use elpis_node_api::NodeId;
@@ -25,7 +25,7 @@ impl ClusterState {
         )
     }
 
-    /// Whether a move of this shard is under way with this epoch.
+    /// Returns whether a move of this shard with this epoch is in progress.
     pub(super) fn names(&self, shard: u16, epoch: u64) -> bool {
         self.shards.get(usize::from(shard)).is_some_and(|shard| shard.to.is_some() && shard.named == epoch)
     }
@@ -58,7 +58,8 @@ impl ClusterState {
         )
     }
 
-    /// Changes those of the shards that still fit; a list planned on an older state must not undo what came between.
+    /// Changes those listed shards whose precondition still holds. A list planned against an older state must
+    /// not undo later changes.
     fn each<T: Copy>(
         &mut self,
         list: &[(u16, T)],
@@ -80,7 +81,7 @@ impl ClusterState {
 }
 
 impl Shard {
-    /// A new owner with an epoch that was never named before.
+    /// Assigns the shard to `owner` with an epoch that has never been used or reserved.
     pub(super) fn give(&mut self, owner: NodeId) {
         self.named += 1;
         self.epoch = self.named;

@@ -13,7 +13,7 @@ fn admit(name: &str) -> Command {
     }
 }
 
-/// A cluster of nodes 2, 3 and 4, all up, and the next index.
+/// Returns a cluster of nodes 2, 3 and 4, all up, and the next log index.
 fn three() -> (ClusterState, u64) {
     let mut state = ClusterState::new();
     state.apply(1, &Command::InitCluster { uuid: "u".into(), name: "c".into() }).unwrap();
@@ -78,13 +78,13 @@ fn a_move_ends_with_its_epoch_and_survives_every_death() {
     assert_eq!(state.apply(at, &Command::CompleteMoves { shards: vec![(7, 2)] }), Ok(Applied::Shards(1)));
     assert_eq!((state.shards[7].owner, state.shards[7].epoch), (3, 2));
 
-    // The new owner dies: the old one gets it back with an epoch that nobody ever released.
+    // The new owner fails: the old owner gets the shard back, with an epoch that was never released.
     let (mut state, at) = start();
     state.apply(at, &over(3)).unwrap();
     assert_eq!((state.shards[7].owner, state.shards[7].epoch, state.shards[7].to), (2, 3, None));
     assert_eq!(state.apply(at + 1, &Command::CompleteMoves { shards: vec![(7, 2)] }), Ok(Applied::Shards(0)));
 
-    // The old owner dies: the shard is an orphan whose next epoch is above the reserved one.
+    // The old owner fails: the shard becomes an orphan, and its next epoch is above the reserved one.
     let (mut state, at) = start();
     state.apply(at, &over(2)).unwrap();
     assert_eq!(state.apply(at + 1, &Command::CompleteMoves { shards: vec![(7, 2)] }), Ok(Applied::Shards(0)));
@@ -169,7 +169,7 @@ fn lists_are_bounded() {
 fn state_and_commands_survive_postcard() {
     let (mut state, at) = three();
     state.apply(at, &Command::Assign { shards: (0..4096).map(|n| (n, 2)).collect() }).unwrap();
-    // What is left out while nobody uses it has to be there: this form has no names.
+    // Postcard has no field names, so a field that is skipped while unused must be set for this test.
     let primary = state.live_nodes().into_iter().next().unwrap();
     state.apply(at + 1, &Command::History(history::Change::Begin { primary })).unwrap();
     let bytes = postcard::to_allocvec(&state).unwrap();
@@ -216,8 +216,9 @@ mod random {
     }
 
     proptest! {
-        /// I1: one owner at every index (a field, so: an owner change means a higher epoch), epochs and sessions only
-        /// grow, and a live owner loses a shard only by a completed move.
+        /// Invariant 1: a shard has one owner at every index (the owner is a single field, so the test checks
+        /// that a new owner means a higher epoch), epochs and sessions only increase, and a live owner loses
+        /// a shard only through a completed move.
         #[test]
         fn epochs_and_sessions_only_grow(commands in prop::collection::vec(command(), 1..200)) {
             let (mut state, at) = three();
@@ -236,7 +237,8 @@ mod random {
                     };
                     if new.owner != old.owner && same_session(old.owner) {
                         prop_assert!(old.to.is_some(), "moved before the old owner could have acknowledged");
-                        // A batch may move it on; one command gives it to the one that was named.
+                        // A batch may move the shard on again, but a single command gives it to the target of
+                        // the move.
                         if !matches!(command, Command::Batch(_)) {
                             prop_assert_eq!(old.to, Some(new.owner));
                             prop_assert_eq!(new.epoch, old.named);
@@ -293,7 +295,7 @@ fn a_code_admits_one_node_and_stays_as_spent() {
     assert_eq!(state.apply(at + 3, &admit("y")), Err(Refused::NoSuchCode("a".into())));
     assert_eq!(state.apply(at + 4, &burn(false)), Err(Refused::NoSuchCode("a".into())));
     assert_eq!(state, before);
-    // A spent code makes room first.
+    // A used-up code is evicted first.
     for n in 0..MAX_JOINS {
         state.apply(at + 5, &open(&n.to_string())).unwrap();
     }

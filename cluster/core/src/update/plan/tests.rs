@@ -1,4 +1,4 @@
-//! A small world: nodes that do what they are ordered, and the state that they write.
+//! Rollout tests on a simulated cluster whose nodes follow every command.
 
 use super::*;
 use crate::database::{Group, Member, Mode};
@@ -13,9 +13,9 @@ struct World {
     planner: Planner,
     now_ms: i64,
     me: NodeId,
-    /// Drained, restarted, switched to: what happened, in order.
+    /// The drains, restarts and switchovers that happened, in order.
     story: Vec<String>,
-    /// Orders that a node obeys by failing.
+    /// The node and the action that should fail.
     fails: Option<(NodeId, Act)>,
     index: u64,
 }
@@ -40,7 +40,7 @@ impl World {
     }
 
     fn sight(&self) -> Sight<'_> {
-        // As the status counts it.
+        // Compute the fault tolerance in the same way as the cluster status.
         let all = self.state.members().count();
         let live: Vec<_> = self.state.members().filter(|(_, node)| node.live()).collect();
         let (up, work) = (live.len(), live.iter().filter(|(_, node)| !node.draining).count());
@@ -51,7 +51,7 @@ impl World {
             seen: &self.seen,
             me: self.me,
             can_lose: if copies { spare.min(1) } else { 0 },
-            reason: "one is away",
+            reason: "one node is offline",
             now_ms: self.now_ms,
         }
     }
@@ -76,7 +76,7 @@ impl World {
         self.apply(&Command::Update(begin));
     }
 
-    /// A second passes; nodes obey.
+    /// Advances time by one second, and lets the nodes carry out their commands.
     fn second(&mut self) {
         self.now_ms += 1_000;
         let next = {
@@ -103,13 +103,13 @@ impl World {
                 Act::Write => seen.written = order.image.version,
                 Act::Restart => {
                     let group = self.state.group.as_ref().unwrap();
-                    assert!(self.me != id && group.primary != id, "{id} has something still");
+                    assert!(self.me != id && group.primary != id, "node {id} is still the master or the primary");
                     *seen = Seen { runs: NEW.into(), kept: true, holds: "ab".into(), ..Seen::default() };
                     self.story.push(format!("restarted {id}"));
                 }
             }
         }
-        // What a drain and an order to the database bring about.
+        // Simulate the effects of a drain and of a database switchover.
         let draining = |id: &NodeId| self.state.nodes[id].draining;
         if draining(&self.me) {
             self.me = (2..).find(|id| !draining(id)).unwrap();
@@ -165,15 +165,15 @@ fn one_after_the_other_and_the_master_last() {
     assert!(world.state.members().all(|(_, node)| !node.draining));
     assert_eq!(world.restarted(), ["4", "3", "2"], "follower, primary, master");
     let minutes = (over.ended_ms.unwrap() - over.begun_ms) / MINUTE_MS;
-    assert!((3..5).contains(&minutes), "{minutes}: each is watched for a minute");
+    assert!((3..5).contains(&minutes), "{minutes}: each node is observed for a minute");
 }
 
 #[test]
 fn what_fails_stops_all_and_gives_the_node_its_work_back() {
     for (id, act, words, touched) in [
-        (3, Act::Take, "n3 cannot take the image: no space", 0),
+        (3, Act::Take, "n3 cannot fetch the image: no space", 0),
         (4, Act::Write, "n4 cannot write the image: no space", 0),
-        (3, Act::Restart, "2 did not work on n3, which runs 1 again", 1),
+        (3, Act::Restart, "2 failed on n3, which rolled back to 1", 1),
     ] {
         let mut world = World::new(3);
         world.fails = Some((id, act));
@@ -182,7 +182,7 @@ fn what_fails_stops_all_and_gives_the_node_its_work_back() {
         assert_eq!(over.stopped.as_deref(), Some(words));
         assert_eq!(world.seen.values().filter(|seen| seen.runs == NEW).count(), touched);
         assert!(world.state.members().all(|(_, node)| !node.draining), "{act:?}");
-        assert_eq!(Planner::default().next(&world.sight()), Next::default(), "it is over");
+        assert_eq!(Planner::default().next(&world.sight()), Next::default(), "the rollout has ended");
     }
 }
 
@@ -194,7 +194,7 @@ fn a_node_that_does_not_come_back_stops_all() {
     world.seen.insert(4, Seen::default());
     world.lose(4);
     let over = world.until_over(RESTART_MS / 1_000 + 10);
-    assert!(over.stopped.unwrap().contains("n4 has not come back with the new version for 60 minutes"));
+    assert!(over.stopped.unwrap().contains("timed out after 60 minutes: n4 has not come back with the new version"));
     assert_eq!(world.seen[&3].runs, "1");
 }
 
@@ -212,8 +212,8 @@ fn a_node_that_is_lost_meanwhile_keeps_the_next_one_from_starting_anew() {
         assert_eq!(world.seen[&4].written, NEW);
         let over = world.until_over(RESTART_MS / 1_000);
         let why = over.stopped.unwrap();
-        assert!(why.contains("cannot lose it") || why.contains("has not come back"), "{why}");
-        assert!(!world.state.nodes[&4].draining, "it has its work again");
+        assert!(why.contains("cannot tolerate a node failure") || why.contains("has not come back"), "{why}");
+        assert!(!world.state.nodes[&4].draining, "the node is undrained");
     }
 }
 
@@ -230,7 +230,7 @@ fn the_next_turn_waits_for_the_copy_of_the_one_before() {
     world.state.group.as_mut().unwrap().ack_set.insert(4);
     assert_eq!(world.until_over(400).stopped, None);
 
-    // For as long as one turn may take, and no longer; what was well before does not count.
+    // The wait is limited by the settle timeout, and the earlier healthy period does not count towards it.
     let mut world = World::new(3);
     world.begin();
     let rollout = world.state.rollout.as_mut().unwrap();
@@ -242,7 +242,7 @@ fn the_next_turn_waits_for_the_copy_of_the_one_before() {
     world.state.group.as_mut().unwrap().ack_set.remove(&4);
     let left = world.now_ms;
     let over = world.until_over(SETTLE_MS / 1_000 + 10);
-    assert!(over.stopped.unwrap().contains("n4 works, but its copy of the database is not back"));
+    assert!(over.stopped.unwrap().contains("n4 is running, but its copy of the database has not recovered"));
     assert!(over.ended_ms.unwrap() - left > SETTLE_MS);
 }
 
@@ -282,7 +282,7 @@ fn a_node_that_is_removed_in_its_turn_ends_the_rollout() {
     world.state.group.as_mut().unwrap().members.remove(&4);
     world.apply(&Command::Remove { node: 4 });
     let over = world.until_over(10);
-    assert_eq!(over.stopped.as_deref(), Some("node 4 is no member any more"));
+    assert_eq!(over.stopped.as_deref(), Some("node 4 is no longer a member"));
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn a_node_on_trial_stands_against_the_next_rollout() {
     let mut world = World::new(3);
     *world.seen.get_mut(&4).unwrap() = Seen { runs: NEW.into(), kept: false, ..Seen::default() };
     let reasons = against(&world.sight(), &image(), false);
-    assert!(reasons.len() == 1 && reasons[0].contains("n4 runs 2, which has not shown yet"), "{reasons:?}");
+    assert!(reasons.len() == 1 && reasons[0].contains("n4 runs 2, which is still in its trial period"), "{reasons:?}");
 }
 
 #[test]
@@ -300,7 +300,7 @@ fn an_image_that_cannot_be_taken_later_on_stops_all() {
     world.until(0, Step::Settles);
     world.seen.remove(&3);
     let over = world.until_over(TAKE_MS / 1_000 + 200);
-    assert!(over.stopped.unwrap().contains("n3 has not taken the image"));
+    assert!(over.stopped.unwrap().contains("n3 has not fetched the image"));
 }
 
 #[test]
@@ -313,7 +313,8 @@ fn a_node_that_was_drained_stays_so_and_a_new_master_goes_on() {
     world.apply(&Command::Update(begin));
     for _ in 0..500 {
         world.second();
-        // In every second another one leads, with an empty memory but in the last minute of a turn.
+        // A new master with empty state takes over every second, except during the last minute of a node's
+        // update.
         let settles =
             world.state.rollout.as_ref().unwrap().current().is_some_and(|t| t.step == Step::Settles);
         if !settles {
@@ -376,13 +377,13 @@ fn all_that_stands_against_it_is_said_together() {
     let reasons = against(&world.sight(), &image(), false).join("\n");
     for words in [
         "n3 is down: start it, or remove it",
-        "n2 has 10 MiB of room for the image, 164 are needed",
+        "n2 has 10 MiB free for the image, but 164 MiB are required",
         "n4: it runs from its medium",
-        "cannot lose a node now (one is away)",
+        "cannot tolerate a node failure now (one node is offline)",
     ] {
         assert!(reasons.contains(words), "{reasons}");
     }
     let mut world = World::new(3);
     world.seen.values_mut().for_each(|seen| seen.runs = NEW.into());
-    assert_eq!(against(&world.sight(), &image(), false), ["all nodes run 2 already"]);
+    assert_eq!(against(&world.sight(), &image(), false), ["all nodes already run 2"]);
 }

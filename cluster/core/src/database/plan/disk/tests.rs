@@ -7,7 +7,7 @@ use Room::*;
 
 #[test]
 fn a_primary_on_a_critical_disk_hands_over_where_there_is_room() {
-    // (rooms of the primary and of both others, who leads after a minute, why)
+    // (disk levels of the primary and both replicas, primary after one minute, failover reason)
     let table: [([Room; 3], NodeId, &str); 8] = [
         ([Enough, Enough, Enough], 2, ""),
         ([Low, Enough, Enough], 2, ""),
@@ -35,8 +35,8 @@ fn a_primary_that_writes_nothing_on_a_full_disk_is_replaced_while_another_one_ha
         ([Full, Enough, Enough], 3, "its disk is full"),
         ([Full, Critical, Enough], 4, "its disk is full"),
         ([Full, Full, Critical], 4, "its disk is full"),
-        ([Critical, Full, Full], 3, "it did not write"),
-        ([Enough, Critical, Critical], 3, "it did not write"),
+        ([Critical, Full, Full], 3, "it failed the write probe"),
+        ([Enough, Critical, Critical], 3, "it failed the write probe"),
     ];
     for (rooms, primary, why) in table {
         let mut world = World::new(rooms);
@@ -48,8 +48,8 @@ fn a_primary_that_writes_nothing_on_a_full_disk_is_replaced_while_another_one_ha
     let mut world = World::new([Full, Full, Full]);
     world.writes = false;
     world.run(120_000, [9, 9, 9]);
-    assert_eq!((world.group.epoch, world.moves.len()), (1, 0), "another one would write no more");
-    // One gets room: it leads at once.
+    assert_eq!((world.group.epoch, world.moves.len()), (1, 0), "another primary could not write either");
+    // As soon as one node has space, it becomes the primary.
     world.rooms.insert(4, Low);
     world.run(1_000, [9, 9, 9]);
     assert_eq!((world.group.primary, world.moves.len()), (4, 1));
@@ -64,7 +64,7 @@ fn a_primary_that_writes_nothing_is_not_replaced_by_itself() {
     assert_eq!(
         (world.group.epoch, world.moves),
         (1, vec![]),
-        "its clients and copies keep their connections"
+        "clients and replicas keep their connections"
     );
 }
 
@@ -73,8 +73,8 @@ fn rows_come_before_room() {
     let mut world = World::new([Full, Enough, Critical]);
     world.writes = false;
     world.run(3_000, [9, 8, 9]);
-    assert_eq!(world.group.primary, 4, "it alone has received all");
-    // Node 3 is too far behind to be handed over to.
+    assert_eq!(world.group.primary, 4, "only node 4 has received everything");
+    // Node 3 lags too far to take over.
     let mut world = World::new([Critical, Enough, Critical]);
     world.run(1_000, [9, 9, 9]);
     world.run(60_000, [20, 9, 20]);
@@ -93,9 +93,9 @@ fn a_full_disk_acknowledges_only_where_nobody_else_does() {
         world.planner.plan(&world.group, &live, &reports, 2, |_| false, world.now_ms + 10_000).orders[&2]
             .clone()
     }) else {
-        panic!("the primary leads")
+        panic!("expected a Lead command for the primary")
     };
-    assert_eq!(slow_ms, 0, "nobody waits for a disk that is full");
+    assert_eq!(slow_ms, 0, "writes are not throttled for a replica with a full disk");
     world.rooms.insert(4, Critical);
     world.run(5_000, [9, 9, 9]);
     assert_eq!(world.group.ack_set, BTreeSet::from([3, 4]));
