@@ -1,22 +1,23 @@
-//! The node agent: Raft, leases, the server processes of this node and their socket `node.sock`, in one process.
+//! The node daemon: one process that runs Raft, maintains leases, supervises this node's services and serves
+//! their socket, `node.sock`.
 //!
-//! The deciding parts are elsewhere and pure (`state`, `lease`, `plan`, `leader`); this is the shell with clocks, files,
-//! sockets and tasks. What runs, all under one token:
+//! The decision logic is pure and lives in `state`, `lease`, `plan` and `leader`. This module adds the
+//! clocks, files, sockets and tasks. All tasks share one cancellation token:
 //!
-//! | task | pace | file |
+//! | task | interval | file |
 //! |---|---|---|
-//! | socket, a task a connection and a watch stream | | `agent/sock.rs` |
-//! | renewal of this node's lease | 200 ms, at once for a release | `agent/renew.rs` |
-//! | publication of the lease to the watch streams | 100 ms and at each change | `agent/renew.rs` |
-//! | look after the server processes | 100 ms | `agent/keep.rs` |
-//! | the master's work, while this node leads | 50 ms | `agent/lead.rs` |
-//! | orders to the supervisors of this node's databases | at each change | `agent/database.rs` |
-//! | who answers, while there is no master | 1 s | `agent/majority.rs` |
-//! | versions and images, where the cluster updates this machine | 1 s | `agent/update.rs` |
-//! | stalls, disk and round trips are measured | 50 ms | `agent/timing.rs` |
-//! | the agreed profile is kept | at each change | `agent/timing.rs` |
-//! | machines that wait are heard of; this one says that it waits | 5 s | `agent/waiting.rs` |
-//! | database accounts, while this node leads | 1 s and at each change | `agent/accounts.rs` |
+//! | socket server, with one task per connection and watch stream | | `daemon/sock.rs` |
+//! | lease renewal | 200 ms, immediately after a shard release | `daemon/renew.rs` |
+//! | lease publication to the watch streams | 100 ms and on change | `daemon/renew.rs` |
+//! | service watchdog | 100 ms | `daemon/watchdog.rs` |
+//! | master tasks, while this node is master | 50 ms | `daemon/master.rs` |
+//! | commands for the local database supervisors | on change | `daemon/database.rs` |
+//! | peer polling, while there is no master | 1 s | `daemon/quorum_loss.rs` |
+//! | versions and images, if the cluster updates this machine | 1 s | `daemon/update.rs` |
+//! | measurement of stalls, disk latency and round trips | 50 ms | `daemon/timing.rs` |
+//! | persistence of the agreed timing profile | on change | `daemon/timing.rs` |
+//! | discovery and announcement of machines waiting to join | 5 s | `daemon/discovery.rs` |
+//! | database accounts, while this node is master | 1 s and on change | `daemon/accounts.rs` |
 
 mod accept;
 pub mod accounts;
@@ -80,46 +81,49 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Most lines of events kept for the status.
+/// Maximum number of events retained for the status.
 const MAX_EVENTS: usize = 100;
 
-/// What a node agent is started with.
+/// Startup configuration of the node daemon.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
-    /// Data folder, names and addresses, timings of the profile.
+    /// Data directory, names, addresses and timing profile.
     pub raft: raft_node::Config,
-    /// Where the servers of this node find it.
+    /// Path of the socket on which this node's services connect to the daemon.
     pub socket: PathBuf,
-    /// What addresses this machine has, where somebody gives them who may give others: then the cluster is told.
+    /// Lists this machine's IP addresses. Set if they are assigned dynamically, so that a change is reported
+    /// to the cluster.
     pub cards: Option<addresses::Cards>,
-    /// A cluster that it makes begins with the profile that fits what was measured, not with that of `raft`.
+    /// Whether a new cluster starts with the timing profile that fits the measurements, instead of the
+    /// profile in `raft`.
     pub measured: bool,
-    /// Servers that should run here.
+    /// Services that should run on this node.
     pub roles: Vec<Role>,
-    /// Whose processes they are, by user id; empty = they have no users of their own.
+    /// Role of each service user, by user ID; empty if the services have no dedicated users.
     pub users: BTreeMap<u32, Role>,
-    /// On which multicast group machines that wait to be let in are heard of; `None` = none are.
+    /// Multicast group on which machines announce that they are waiting to join; `None` disables discovery.
     pub beacons: Option<SocketAddrV4>,
-    /// What this machine needs to be let into another cluster by that one; `None` = it is joined from here only.
+    /// Host operations that allow another cluster to add this machine; `None` if a join can only be started
+    /// locally.
     pub newcomer: Option<Arc<dyn waiting::Newcomer>>,
-    /// Makes database accounts while this node leads.
+    /// Creates and drops database accounts while this node is master.
     pub accounts: accounts::Maker,
-    /// Runs this node's copy of the database, where the nodes run it; `None` = this node never has one.
+    /// Launches the supervisor of this node's managed database server; `None` if this node never runs one.
     pub database: Option<database::Hand>,
-    /// Makes backups of this node's copy; `None` = nobody does.
+    /// Backs up this node's database; `None` if this node cannot create backups.
     pub backups: Option<backup::Maker>,
-    /// What the cluster may update here; `None` = nothing: the machine belongs to somebody else.
+    /// Host operations for updates; `None` if the machine is not updated by the cluster.
     pub machine: Option<Arc<dyn update::Machine>>,
 }
 
-/// Why the node agent cannot go on.
+/// A fatal error of the node daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    #[error("another node agent answers on {0}; stop it first, or choose another data folder")]
+    #[error("another node daemon is listening on {0}; stop it first, or choose another data directory")]
     SocketTaken(PathBuf),
-    #[error("cannot use the socket {path}: {source}; check the folder's owner and rights")]
+    #[error("cannot use the socket {path}: {source}; check the directory's owner and permissions")]
     Socket { path: PathBuf, source: std::io::Error },
-    #[error("the incarnation counters cannot be read: {0}; restore incarnations.json in the data folder")]
+    #[error("cannot read the incarnation counters: {0}; restore incarnations.json in the data directory")]
     Incarnations(#[source] std::io::Error),
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -128,52 +132,55 @@ pub enum AgentError {
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
     #[error(
-        "given-up.json in the data folder cannot be read: {0}; if this node was reset and joined again, remove that file"
+        "cannot read given-up.json in the data directory: {0}; if this node was reset and has \
+         rejoined, delete that file"
     )]
     Mark(#[source] std::io::Error),
-    #[error("this node goes on alone, as generation {0}: the node agent ends now and is to be started again")]
+    #[error("this node will continue alone as generation {0}; the node daemon is exiting and must be restarted")]
     Recovers(u64),
-    #[error("{0}; the node agent ends now, after the next start it says so in its status")]
+    #[error("{0}; the node daemon is exiting and will report this in its status after a restart")]
     GivenUp(String),
     #[error(
-        "this node runs with profile {0} from its next start on; the node agent ends now and is to be started again"
+        "this node is switching to profile {0}; the node daemon is exiting and must be restarted"
     )]
     OtherProfile(Profile),
-    #[error("Raft stopped for good: {0}; remove this node from the cluster and join it again, empty")]
+    #[error("Raft stopped permanently: {0}; remove this node from the cluster, then reset and rejoin it")]
     RaftStopped(String),
 }
 
-/// What all tasks of the node agent share.
+/// State shared by all tasks of the node daemon.
 #[derive(Debug)]
 struct Agent {
     config: AgentConfig,
     registry: Mutex<Registry>,
     member: RwLock<Option<Arc<Member>>>,
-    /// Key and place; held while a cluster is made or joined, so that only one such work goes on.
+    /// The node's key and cluster membership. Locked while a cluster is created or joined, so that only one
+    /// such operation runs at a time.
     identity: Arc<tokio::sync::Mutex<Identity>>,
     join: Mutex<Joining>,
     events: Mutex<VecDeque<EventLine>>,
     logs: Mutex<logs::Logs>,
-    /// Images for this machine.
+    /// Update image stored on this machine.
     shelf: update::Shelf,
     gauge: Mutex<Gauge>,
-    /// Machines that say they wait to be let in.
+    /// Machines that have announced that they are waiting to join.
     heard: Mutex<Heard>,
     accepts: accept::Accepts,
     backup: backup::Last,
-    /// The cluster went on without this node, in words: then it is no member.
+    /// Explanation for operators if the cluster has continued without this node, which is then no longer a
+    /// member.
     given_up: Option<String>,
-    /// Set once, when the node agent must end by itself.
+    /// The first fatal error; set when the daemon has to stop on its own.
     failed: Mutex<Option<AgentError>>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
-/// Runs the node agent until the token is cancelled. A node without a cluster serves its socket and waits for
+/// Runs the node daemon until `stop` is cancelled. A node without a cluster serves its socket and waits for
 /// `init` or `join`.
 ///
 /// # Errors
-/// When the socket, the port or the disk cannot be used, or Raft stops for good.
+/// If the socket, the port or the disk cannot be used, or Raft stops permanently.
 pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), AgentError> {
     let mut identity = Identity::open(&config.raft.data_dir)?;
     let counters = Incarnations::open(&config.raft.data_dir).map_err(AgentError::Incarnations)?;
@@ -205,8 +212,8 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Age
         config,
     });
     if let Some(why) = &agent.given_up {
-        tracing::error!(why, "this node is no member any more");
-        elpis_node_api::status::say(format!("is no member any more: {why}"));
+        tracing::error!(why, "this node is no longer a cluster member");
+        elpis_node_api::status::say(format!("no longer a cluster member: {why}"));
         agent.note(None, "cluster", why);
     } else if has_place {
         let identity = agent.identity.lock().await.clone();
@@ -216,8 +223,8 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Age
             agent.note(None, "cluster", &format!("generation {}: {}", order.generation, order.what));
         }
     } else {
-        tracing::info!("this node belongs to no cluster; waiting for `elpis cluster init` or `elpis join`");
-        elpis_node_api::status::say("waits to make or join a cluster".to_owned());
+        tracing::info!("this node is not part of a cluster; waiting for `elpis cluster init` or `elpis join`");
+        elpis_node_api::status::say("waiting to create or join a cluster".to_owned());
     }
     agent.tasks.spawn(sock::serve(Arc::clone(&agent), listener));
     agent.tasks.spawn(keep::run(Arc::clone(&agent)));
@@ -229,7 +236,8 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Age
     if let Some(member) = member {
         member.node.shutdown().await;
     }
-    // The socket file stays: removing it could take away that of a successor. A stale one is replaced at the start.
+    // Leave the socket file in place: by now it could belong to a new daemon. A stale file is replaced at
+    // startup.
     match locked(&agent.failed).take() {
         Some(error) => Err(error),
         None => Ok(()),
@@ -237,12 +245,12 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Age
 }
 
 impl Agent {
-    /// The membership, once there is one.
+    /// Returns the membership state, or `None` if this node is not in a cluster.
     fn member(&self) -> Option<Arc<Member>> {
         self.member.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Why there is no membership.
+    /// Returns the error that explains why this node is not a member.
     fn no_member(&self) -> sock::No {
         match &self.given_up {
             Some(why) => sock::No(hyper::StatusCode::SERVICE_UNAVAILABLE, why.clone()),
@@ -250,7 +258,7 @@ impl Agent {
         }
     }
 
-    /// Starts everything that needs a cluster.
+    /// Stores the membership state and starts all tasks that require a cluster.
     fn enter(self: &Arc<Self>, node: RaftNode, identity: &Identity) {
         let member = Arc::new(Member::new(node, &self.config, identity));
         lead::answer_calls(self, &member);
@@ -270,7 +278,7 @@ impl Agent {
         self.tasks.spawn(lead::run(Arc::clone(self), member));
     }
 
-    /// Keeps a line for the status.
+    /// Logs an event and retains it for the status.
     fn note(&self, role: Option<Role>, kind: &str, text: &str) {
         let at_ms = match self.member() {
             Some(member) => member.cluster_now_ms(),
@@ -285,22 +293,23 @@ impl Agent {
         events.push_back(EventLine { at_ms, role: role.into(), kind: kind.into(), text: text.into() });
     }
 
-    /// Ends the node agent with an error.
+    /// Stops the daemon with a fatal error.
     fn fail(&self, error: AgentError) {
-        tracing::error!(%error, "the node agent stops");
+        tracing::error!(%error, "the node daemon is stopping");
         locked(&self.failed).get_or_insert(error);
         self.stop.cancel();
     }
 }
 
-/// Ticks at this pace; late ones put the next ones off.
+/// Creates an interval in which a late tick delays the following ones.
 fn every(pace: Duration) -> tokio::time::Interval {
     let mut ticks = tokio::time::interval(pace);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     ticks
 }
 
-/// Locks; what a panicked holder left is as good as what was there before: no update here is half.
+/// Locks a mutex, ignoring poisoning. This is safe because no critical section in the daemon leaves a partial
+/// update behind.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

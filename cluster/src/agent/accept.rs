@@ -1,4 +1,5 @@
-//! An operator lets a machine in that waits, by the words of its own screen: one at a time, and the status says how far it is.
+//! Adds a waiting machine to the cluster, using the join code shown on that machine's screen. Handshakes run
+//! one at a time, and the status reports their progress.
 
 use super::forming::{JoinStatus, Joining};
 use super::member::Member;
@@ -13,18 +14,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A machine that is let in starts anew, joins and copies the database's first rows in that time.
+/// Time allowed for an accepted machine to restart, join and start copying the database.
 const ARRIVES: Duration = Duration::from_secs(600);
-/// Its outcome is shown for so long.
+/// How long the status shows the outcome.
 const SAID: Duration = Duration::from_secs(600);
-/// Longest address that is dialled.
+/// Maximum length of a machine's address, in bytes.
 const ADDRESS: usize = 128;
 
-/// Who is let in, or was last.
+/// The current or most recent admission.
 #[derive(Debug)]
 pub(super) struct Accepts {
     last: Mutex<Option<Arc<Mutex<Accepting>>>>,
-    /// One at a time is spoken to; it joins while the next one is.
+    /// Limits handshakes to one at a time. A machine may still be joining when the next handshake starts.
     turn: Arc<Semaphore>,
 }
 
@@ -42,26 +43,28 @@ struct Accepting {
     steps: Joining,
 }
 
-/// A machine that is let in by its words: steps `connect`, `prove`, `check`, `offer`, `join`.
+/// Progress of adding a machine by its join code. The steps are `connect`, `prove`, `check`, `offer` and
+/// `join`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AcceptLine {
-    /// Where it waited.
+    /// Address of the waiting machine.
     pub address: String,
-    /// Empty until it has said so.
+    /// Name of the machine; empty until the machine has reported it.
     pub name: String,
     #[serde(flatten)]
     pub progress: JoinStatus,
 }
 
 impl Accepts {
-    /// These words were good, and the machine has not arrived yet.
+    /// Returns whether this join code was accepted and its machine has not finished joining yet.
     fn goes(&self, words: &Secret) -> bool {
         let Some(last) = locked(&self.last).clone() else { return false };
         let one = locked(&last);
         one.words == *words && !one.name.is_empty() && !one.steps.status().done
     }
 
-    /// How far the last one is; what is long over is said no more.
+    /// Returns the progress of the most recent admission, unless it ended more than [`OUTCOME_RETENTION`]
+    /// ago.
     pub(super) fn line(&self) -> Option<AcceptLine> {
         let last = locked(&self.last).clone()?;
         let one = locked(&last);
@@ -73,29 +76,30 @@ impl Accepts {
     }
 }
 
-/// `POST /v1/cluster/accept`.
+/// Body of `POST /v1/cluster/accept`.
 #[derive(Deserialize)]
 pub(super) struct Accept {
     /// `host` or `host:port`.
     address: String,
-    /// Those that the machine's own screen shows.
+    /// The join code shown on the machine's screen.
     words: String,
 }
 
-/// Begins to let a machine in; the status says how far it is.
+/// Starts adding a machine in a background task. The status reports the progress.
 pub(super) fn accept(agent: &Arc<Agent>, member: &Arc<Member>, order: &Accept) -> Result<(), No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
     let bits = crate::words::decode(&order.words).map_err(|error| no(error.to_string()))?;
     let words = Secret(crate::words::encode(bits));
     let address = complete(&order.address, agent.config.raft.listen.port());
     let address = address.ok_or_else(|| {
-        no("which machine? Give the address that its screen shows, as 10.0.0.7 or 10.0.0.7:7946".to_owned())
+        no("missing or invalid address; enter the one shown on the machine's screen, such as 10.0.0.7 or \
+         10.0.0.7:7946".to_owned())
     })?;
     if agent.accepts.goes(&words) {
-        return Err(no("that machine is on its way already: its own screen says how far it is".to_owned()));
+        return Err(no("that machine is already joining; its screen shows the progress".to_owned()));
     }
     let Ok(turn) = Arc::clone(&agent.accepts.turn).try_acquire_owned() else {
-        return Err(no("another machine is let in just now: try again in half a minute".to_owned()));
+        return Err(no("another machine is being added; try again in 30 seconds".to_owned()));
     };
     let one = Accepting { address: address.clone(), words, name: String::new(), steps: Joining::begin() };
     let one = Arc::new(Mutex::new(one));
@@ -105,7 +109,7 @@ pub(super) fn accept(agent: &Arc<Agent>, member: &Arc<Member>, order: &Accept) -
         let work = let_in(&agent, &member, &one, turn);
         let Some(done) = agent.stop.run_until_cancelled(work).await else { return };
         if let Err(why) = &done {
-            agent.note(None, "cluster", &format!("{address} was not let in: {why}"));
+            agent.note(None, "cluster", &format!("failed to add {address}: {why}"));
         }
         locked(&one).steps.end(done.err());
     });
@@ -125,7 +129,7 @@ async fn let_in(
     };
     let name = bootstrap::accept(&member.node, &address, &words.0, saw).await;
     let name = name.map_err(|error| error.reasons().join("; "))?;
-    agent.note(None, "cluster", &format!("{name} at {address} is let in"));
+    agent.note(None, "cluster", &format!("accepted {name} at {address}"));
     locked(one).name.clone_from(&name);
     drop(turn);
     saw(Progress { step: Step::Join, ms: None });
@@ -138,13 +142,13 @@ async fn let_in(
                 return outcome;
             }
             if states.changed().await.is_err() {
-                return Err("this node agent stops".to_owned());
+                return Err("this node daemon is stopping".to_owned());
             }
         }
     };
     tokio::time::timeout(ARRIVES, arrived).await.unwrap_or_else(|_| {
         Err(format!(
-            "{name} was told to join and has not within {} minutes: its own screen says why",
+            "{name} was accepted but did not join within {} minutes; its screen shows the reason",
             ARRIVES.as_secs() / 60
         ))
     })?;
@@ -152,7 +156,8 @@ async fn let_in(
     Ok(())
 }
 
-/// PURE: whether the machine is a member, or was refused by one, in an audit line behind `after`.
+/// Returns `Ok` if the machine is a live member, `Err` if an audit entry after index `after` says that a
+/// member rejected it, and `None` otherwise.
 fn outcome(state: &ClusterState, name: &str, after: u64) -> Option<Result<(), String>> {
     if state.members().any(|(_, node)| node.name == name && node.live()) {
         return Some(Ok(()));
@@ -162,7 +167,7 @@ fn outcome(state: &ClusterState, name: &str, after: u64) -> Option<Result<(), St
     later.find_map(|line| line.what.strip_prefix(&refused)).map(|why| Err(why.to_owned()))
 }
 
-/// PURE: the address of a cluster port that a person typed, with the port where it was left out.
+/// Validates a user-supplied cluster address and appends `port` if it has none.
 fn complete(typed: &str, port: u16) -> Option<String> {
     let typed = typed.trim();
     let odd = |c: char| c.is_whitespace() || c.is_control() || c == '/';
@@ -199,7 +204,7 @@ mod tests {
         let mut state = live(2);
         let audit = |what: &str| Command::Audit { at_ms: 1, who: "join".into(), what: what.into() };
         state.apply(50, &audit("node wren-1177 refused: old")).unwrap();
-        assert_eq!(outcome(&state, "wren-1177", 50), None, "that was before");
+        assert_eq!(outcome(&state, "wren-1177", 50), None, "an earlier rejection is ignored");
         state.apply(51, &audit("node other refused: x")).unwrap();
         assert_eq!(outcome(&state, "wren-1177", 50), None);
         state.apply(52, &audit("node wren-1177 refused: its clock")).unwrap();

@@ -1,8 +1,9 @@
-//! Database accounts, one a node and role: made and dropped by the master's node agent with the administration account,
-//! handed to the server processes of the node they belong to.
+//! Database accounts, one per node and role. The master's daemon creates and drops them using the admin
+//! account, and each daemon passes them to its own services.
 //!
-//! Which node has its accounts is in the replicated state, so a new master goes on where the last one ended; what was
-//! done and not written down is done again. The SQL comes from outside ([`Maker`]): nothing here knows it.
+//! The replicated state records which nodes have accounts, so a new master resumes where the previous one
+//! stopped, and repeats any work that was not recorded. This module contains no SQL; a [`Provisioner`]
+//! supplies it.
 
 use super::member::Member;
 use super::outside::Outside;
@@ -17,22 +18,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Place of the administration password in the state.
+/// Encryption context of the admin password in the replicated state.
 const PLACE: &str = "database";
-/// How often the state is looked at; a change of it is seen at once.
+/// Interval between checks of the state. A state change triggers a check immediately.
 const LOOK: Duration = Duration::from_secs(1);
-/// Pause after a failure.
+/// Delay before retrying after a failure.
 const AGAIN: Duration = Duration::from_secs(2);
-/// Trouble that is over sooner is no event.
+/// How long errors must persist before an event is recorded.
 const LASTS: Duration = Duration::from_secs(10);
-/// All accounts are made again this often, so that one which somebody dropped comes back.
+/// Interval at which all accounts are recreated, to restore any that were dropped manually.
 const RENEW: Duration = Duration::from_secs(300);
-/// Longest work on accounts.
+/// Timeout for one provisioning request.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Why a node without a key gets nowhere.
-const NO_KEY: &str = "this node has no cluster key (cluster.key in its data folder): the cluster was made by a program of before accounts, or the file was lost; make the cluster anew, or remove this node and join it again, empty";
+/// Error message for a node without a cluster key.
+const NO_KEY: &str = "this node has no cluster key (cluster.key in its data directory): the cluster was created by a \
+ version without database accounts, or the file was lost; recreate the cluster, or remove this node, \
+ then reset and rejoin it";
 
-/// An account to make.
+/// A database account to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
     pub user: String,
@@ -40,23 +43,24 @@ pub struct Account {
     pub password: Secret,
 }
 
-/// What is to be done with the administration account.
+/// Changes to apply using the admin account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     pub url: String,
-    /// Administration account.
+    /// Name of the admin account.
     pub user: String,
     pub password: Secret,
-    /// Bring the schema up to date first.
+    /// Whether to migrate the schema first.
     pub migrate: bool,
     pub make: Vec<Account>,
-    /// Accounts to drop, by name.
+    /// Names of the accounts to drop.
     pub drop: Vec<String>,
-    /// Accounts of nodes that have theirs. They get what they lack: a newer program may need more, and more accounts.
+    /// Accounts of nodes that are already provisioned. Missing privileges and accounts are added, because a
+    /// newer version may need more of both.
     pub standing: Vec<Account>,
 }
 
-/// The administration account of a database.
+/// URL and credentials of a database's admin account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admin {
     pub url: String,
@@ -64,19 +68,20 @@ pub struct Admin {
     pub password: Secret,
 }
 
-/// Carries an [`Order`] out in the database; doing one twice is the same as once. The error is for an operator: what
-/// happened and what to do.
+/// Executes a [`ProvisionRequest`] in the database. Must be idempotent. The error is shown to operators and
+/// should say what happened and what to do.
 pub type Maker = Outside<Order, Result<(), String>>;
 
-/// Name of an account: short enough for every server, and another one in each cluster that shares the server.
+/// Returns an account name that is short enough for every database server and differs between clusters that
+/// share a server.
 fn user(state: &ClusterState, node: NodeId, role: Role) -> String {
     let cluster: String = state.uuid.chars().filter(char::is_ascii_alphanumeric).take(6).collect();
     let role = role.duty().account.unwrap_or("none");
     format!("elpis-{cluster}-{node}-{role}")
 }
 
-/// Name of the account under which a node's database server replicates. Another one in each generation: an account that is
-/// there is left as it is, and its password is that of the generation.
+/// Returns the name of a node's replication account. The name differs in each generation, because the
+/// password depends on the generation and an existing account is never modified.
 pub(super) fn replication_user(state: &ClusterState, node: NodeId) -> String {
     let cluster: String = state.uuid.chars().filter(char::is_ascii_alphanumeric).take(6).collect();
     match state.generation {
@@ -85,12 +90,12 @@ pub(super) fn replication_user(state: &ClusterState, node: NodeId) -> String {
     }
 }
 
-/// The administration account's password as it lies in the state.
+/// Decrypts the admin password stored in the replicated state.
 pub(super) fn open(key: &ClusterKey, sealed: &str) -> Option<String> {
     key.open(PLACE, sealed)
 }
 
-/// `mysql://localhost/elpis?socket=…` of a socket.
+/// Returns the URL `mysql://localhost/elpis?socket=…` for a Unix socket.
 #[must_use]
 pub fn socket_url(socket: &Path) -> String {
     let mut path = String::new();
@@ -105,7 +110,7 @@ pub fn socket_url(socket: &Path) -> String {
     format!("mysql://localhost/elpis?socket={path}")
 }
 
-/// Puts the account of this node and role in the place of the administration account.
+/// Replaces the admin credentials in `database` with the account of this node and role.
 pub(super) fn give(database: &mut Database, state: &ClusterState, member: &Member, role: Role) {
     database.user.clear();
     database.password.clear();
@@ -119,7 +124,8 @@ pub(super) fn give(database: &mut Database, state: &ClusterState, member: &Membe
     }
 }
 
-/// What this node can do: without accounts it can store nothing.
+/// Restricts this node's capabilities if its database accounts are missing, since it cannot store anything
+/// without them.
 pub(super) fn duties(servers: Duties, member: &Member) -> Duties {
     let Some(why) = lacks(&member.state(), member) else { return servers };
     match servers.cannot_judge.is_empty() {
@@ -128,23 +134,23 @@ pub(super) fn duties(servers: Duties, member: &Member) -> Duties {
     }
 }
 
-/// Why this node's servers have no accounts, when the database itself is ready.
+/// Returns the reason why this node's services have no accounts although the database is ready.
 fn lacks(state: &ClusterState, member: &Member) -> Option<&'static str> {
     let database = state.database.as_ref().filter(|database| database.ready)?;
     if member.key.is_none() {
         return Some(NO_KEY);
     }
     let made = state.accounts.get(&member.id()) == Some(&database.epoch);
-    (!made).then_some("its database accounts are not made yet; `elpis cluster status` says why")
+    (!made).then_some("its database accounts have not been created yet; see `elpis cluster status` for the reason")
 }
 
-/// Seals the administration password for the log.
+/// Encrypts the admin password for storage in the Raft log.
 pub(super) fn seal(member: &Member, password: &str) -> Result<Secret, String> {
     let key = member.key.as_ref().ok_or(NO_KEY)?;
-    key.seal(PLACE, password).map(Secret).ok_or_else(|| "the password cannot be sealed".to_owned())
+    key.seal(PLACE, password).map(Secret).ok_or_else(|| "cannot encrypt the password".to_owned())
 }
 
-/// Goes into a database with its administration account, and changes nothing there.
+/// Tests the admin login to a database without changing anything.
 pub(super) async fn try_in(agent: &Agent, url: String, user: String, password: Secret) -> Result<(), String> {
     let order = Order {
         url,
@@ -160,10 +166,10 @@ pub(super) async fn try_in(agent: &Agent, url: String, user: String, password: S
 
 async fn carry_out(agent: &Agent, order: Order) -> Result<(), String> {
     let done = timeout(LIMIT, agent.config.accounts.run(order)).await;
-    done.map_err(|_| format!("the database did not finish within {} s", LIMIT.as_secs()))?
+    done.map_err(|_| format!("the database operation timed out after {} s", LIMIT.as_secs()))?
 }
 
-/// Works whenever this node leads, until the node agent stops.
+/// Reconciles the accounts whenever this node is master, until the daemon stops.
 pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
     let mut states = member.node.state();
     let mut led = 0;
@@ -173,7 +179,8 @@ pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
         let view = member.node.raft_view();
         let mut pause = LOOK;
         if view.is_leader {
-            // What the master before did and did not write down is unknown: everything once more.
+            // The previous master may have made changes without recording them, so a new term starts with a
+            // full pass.
             let all = std::mem::replace(&mut led, view.term) != view.term || Instant::now() >= renew_at;
             let outcome = turn(&agent, &member, view.term, all).await;
             match outcome {
@@ -204,8 +211,8 @@ pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
     }
 }
 
-/// Errors in a row. The status has each at once; an event is what lasts: a database that starts or moves refuses for a
-/// while.
+/// Tracks consecutive errors. The status shows each error immediately, but only persistent errors become
+/// events, because a database rejects connections for a while during startup or failover.
 #[derive(Default)]
 struct Trouble {
     since: Option<Instant>,
@@ -223,11 +230,12 @@ impl Trouble {
     }
 }
 
-/// The administration account, by which this node reaches the cluster's database.
+/// Returns the admin credentials and the URL at which this node reaches the cluster's database.
 pub(super) fn admin(database: &Database, member: &Member) -> Result<Admin, String> {
     let key = member.key.as_ref().ok_or(NO_KEY)?;
     let password = key.open(PLACE, &database.password).ok_or(
-        "the administration account's password in the log was sealed with another key; give it again with `elpis cluster database`",
+        "the stored admin password was encrypted with a different key; set it again with `elpis \
+         cluster database`",
     )?;
     let url = if database.mode == MANAGED { member.gate_url.clone() } else { database.url.clone() };
     Ok(Admin { url, user: database.user.clone(), password: Secret(password) })
@@ -235,17 +243,18 @@ pub(super) fn admin(database: &Database, member: &Member) -> Result<Admin, Strin
 
 async fn turn(agent: &Agent, member: &Member, term: u64, all: bool) -> Result<(), String> {
     let state = member.state();
-    // The nodes' own has nobody to go in as before its first copy is made.
+    // A managed database has no admin account until its first server is initialized.
     let made =
         |database: &&Database| database.mode == MANAGED && state.group.as_ref().is_some_and(Group::is_made);
     let Some(database) = state.database.as_ref().filter(|database| database.ready || made(database)) else {
         locked(&member.accounts_error).clear();
         return Ok(());
     };
-    // In the nodes' own database nobody else drops accounts. What changes accounts there is no transaction: a server
-    // that dies with it at the end of its log cannot cut off what nobody acknowledged, and needs a new copy.
+    // Skip the full pass for a managed database, where nothing else drops accounts. Account statements are
+    // not transactional: a server that crashes with one at the end of its binary log cannot truncate the
+    // unacknowledged tail, and has to be reseeded.
     let todo = todo(&state, database.epoch, all && database.mode != MANAGED);
-    // It gets its schema from whoever leads with a newer program.
+    // The schema of a managed database is migrated by the master, which may run a newer version.
     let migrate = database.mode == MANAGED && (all || !database.ready);
     if todo.is_empty() && !migrate {
         locked(&member.accounts_error).clear();
@@ -292,19 +301,19 @@ async fn turn(agent: &Agent, member: &Member, term: u64, all: bool) -> Result<()
             ready: true,
         };
         let written = member.node.propose_in_term(term, ready).await;
-        written.map_err(|error| format!("the schema is there but not written down: {error}"))?;
+        written.map_err(|error| format!("migrated the schema, but cannot record that in the cluster state: {error}"))?;
     }
     let command = todo.command(database.epoch);
     if state.changes(&command) {
         let written = member.node.propose_in_term(term, command).await;
-        written.map_err(|error| format!("accounts are made but not written down: {error}"))?;
-        tracing::info!(made, dropped, epoch = database.epoch, "database accounts made and dropped");
+        written.map_err(|error| format!("created the accounts, but cannot record that in the cluster state: {error}"))?;
+        tracing::info!(made, dropped, epoch = database.epoch, "updated database accounts");
     }
     locked(&member.accounts_error).clear();
     Ok(())
 }
 
-/// Nodes to make accounts for, and nodes whose accounts go.
+/// Nodes whose accounts must be created or dropped.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Todo {
     make: Vec<NodeId>,
@@ -321,7 +330,7 @@ impl Todo {
     }
 }
 
-/// PURE: nodes whose accounts are made, and neither made anew nor dropped now.
+/// Returns the nodes whose accounts exist and are neither recreated nor dropped in this pass.
 fn standing(state: &ClusterState, todo: &Todo, epoch: u64) -> Vec<NodeId> {
     let stands = |node: &&NodeId| {
         state.accounts.get(*node) == Some(&epoch) && !todo.make.contains(node) && !todo.drop.contains(node)
@@ -329,13 +338,14 @@ fn standing(state: &ClusterState, todo: &Todo, epoch: u64) -> Vec<NodeId> {
     state.nodes.keys().filter(stands).copied().collect()
 }
 
-/// PURE: what is to be done. `all`: also what is written down as done.
+/// Computes the pending account changes. With `full_pass`, includes those already recorded as done.
 fn todo(state: &ClusterState, epoch: u64, all: bool) -> Todo {
     let mut todo = Todo::default();
     for (id, node) in &state.nodes {
         let made = state.accounts.get(id);
         if node.state == NodeState::Removed {
-            // Also when none is written down: its master may have fallen in between.
+            // A full pass also drops unrecorded accounts: a master may have crashed between creating and
+            // recording them.
             if all || made.is_some() {
                 todo.drop.push(*id);
             }
@@ -378,13 +388,13 @@ mod tests {
         state.apply(201, &Command::AccountsMade { epoch: 1, made: vec![2, 3], dropped: vec![] }).unwrap();
         assert_eq!(todo_now(&state, false), (vec![4], vec![]));
         assert_eq!(todo_now(&state, true), (vec![2, 3, 4], vec![]));
-        assert_eq!(todo(&state, 2, false).make, [2, 3, 4], "another database");
+        assert_eq!(todo(&state, 2, false).make, [2, 3, 4], "a new database needs all accounts");
         state.apply(202, &Command::Remove { node: 3 }).unwrap();
         state.apply(203, &Command::Remove { node: 4 }).unwrap();
         assert_eq!(todo_now(&state, false), (vec![], vec![3]));
         state.apply(204, &Command::AccountsMade { epoch: 1, made: vec![], dropped: vec![3] }).unwrap();
         assert_eq!(todo_now(&state, false), (vec![], vec![]));
-        assert_eq!(todo_now(&state, true), (vec![2], vec![3, 4]), "whoever leads next makes sure");
+        assert_eq!(todo_now(&state, true), (vec![2], vec![3, 4]), "a new master does a full pass");
     }
 
     #[test]
@@ -396,7 +406,7 @@ mod tests {
         assert_eq!(replication_user(&state, 2), "elpis-4f1c2a-2-replica");
         state.generation = 2;
         assert_eq!(replication_user(&state, 2), "elpis-4f1c2a-2-g2-replica");
-        // After a recovery ids are above 2^32.
+        // After a recovery, node IDs exceed 2^32.
         assert!(user(&state, (5 << 32) + 99_999, Role::NetworkServer).len() <= 32);
     }
 }

@@ -1,5 +1,5 @@
-//! This node's own addresses: when they are other ones than the cluster knows, the others are told. Who it is says its
-//! key, so it may move while it works, or be started elsewhere.
+//! Reports this node's addresses to the cluster when they differ from the recorded ones. A node is identified
+//! by its key, so its address may change while it runs or between restarts.
 
 use super::Agent;
 use super::member::Member;
@@ -13,23 +13,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const PACE: Duration = Duration::from_secs(2);
-/// An address that is gone and a new one are seen so often before that counts: a cable may only have been pulled.
+/// Number of consecutive polls that must find the same new address before it replaces a missing one. The
+/// cable may only have been unplugged briefly.
 const LOOKS: u32 = 3;
-/// An address that the cluster knows and the machine has not is waited for so long after a start.
+/// How long after startup to wait for the machine to get the address that the cluster has on record.
 const COMES: Duration = Duration::from_secs(20);
-/// Longest address that is taken.
+/// Maximum length of an address, in bytes.
 const LONGEST: usize = 300;
 
-/// An address of this machine, and the network card that has it.
+/// A network interface name and one of its IP addresses.
 pub type OnCard = (String, IpAddr);
 
-/// What addresses this machine has, by network card.
+/// Callback that lists this machine's IP addresses with their interfaces.
 #[derive(Clone)]
 pub struct Cards(pub Arc<dyn Fn() -> std::io::Result<Vec<OnCard>> + Send + Sync>);
 
 impl fmt::Debug for Cards {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Cards(..)")
+        f.write_str("Interfaces(..)")
     }
 }
 
@@ -44,12 +45,12 @@ impl Moved {
         }
     }
 
-    /// The host of its cluster port, where that is an address.
+    /// Returns the host of the cluster address if it is an IP address.
     fn ip(&self) -> Option<IpAddr> {
         self.address.parse::<SocketAddr>().ok().map(|socket| socket.ip())
     }
 
-    /// What stood at that host stands at another one.
+    /// Replaces the cluster address's IP with `new` in every address that uses it.
     fn at(mut self, new: IpAddr) -> Moved {
         let Some(old) = self.ip() else { return self };
         let all =
@@ -68,7 +69,7 @@ impl Moved {
         [&self.address, &self.spool_address, &self.console_address, &self.gate_address]
     }
 
-    /// Whether somebody could reach it there.
+    /// Returns whether the addresses are well-formed and could be connected to.
     fn is_sound(&self) -> bool {
         let sound = |text: &String| {
             let (host, port) = text.rsplit_once(':').unwrap_or_default();
@@ -81,7 +82,7 @@ impl Moved {
         !self.address.is_empty() && self.all().into_iter().all(|text| text.is_empty() || sound(text))
     }
 
-    /// Whether the cluster knows all of them; what is empty here is no news.
+    /// Returns whether the cluster already has these addresses on record. Empty addresses are ignored.
     fn is_known(&self, node: &Node) -> bool {
         let pairs = [
             (&self.address, &node.address),
@@ -104,27 +105,29 @@ impl Moved {
     }
 }
 
-/// PURE: where a machine is whose address somebody gives who may give another one.
+/// Tracks the dynamically assigned IP address of this machine. Performs no I/O.
 #[derive(Debug)]
 struct Follow {
-    /// Where it began: it is there as long as the machine has that address.
+    /// The address at startup, which takes precedence whenever the machine has it.
     first: IpAddr,
-    /// The network card that it is on.
+    /// The interface on which the tracked address was last seen.
     card: String,
     seen: Option<(IpAddr, u32)>,
 }
 
 impl Follow {
-    /// `own`: what the agent was started with; `known`: what the cluster knows, which goes first while the machine has it, or
-    /// may still get it (`early`): another card may only have been quicker. `None` = not yet.
+    /// Starts tracking. `recorded`, the address in the cluster state, takes precedence over `configured` if
+    /// the machine has it. Shortly after startup (`early`), returns `None` instead of falling back to
+    /// `configured`, because another interface may simply have come up first.
     fn begin(own: IpAddr, known: Option<IpAddr>, has: &[OnCard], early: bool) -> Option<Follow> {
         let known = known.filter(|known| has.iter().any(|(_, ip)| ip == known));
         let follow = |first| Follow { first, card: String::new(), seen: None };
         known.or_else(|| (!early).then_some(own)).map(follow)
     }
 
-    /// `now`: where it is believed to be; `has`: what the machine has, by card, virtual addresses left out. Returns where
-    /// it is, or `None` while that is not clear: a cable may only have been pulled.
+    /// Processes one poll. `current` is the address in use, and `assigned` lists the machine's addresses,
+    /// excluding virtual IPs. Returns the address to use, or `None` while that is uncertain, since the cable
+    /// may only have been unplugged briefly.
     fn look(&mut self, now: IpAddr, has: &[OnCard]) -> Option<IpAddr> {
         let card = |ip: IpAddr| has.iter().find(|(_, one)| *one == ip).map(|(card, _)| card.clone());
         for stays in [self.first, now] {
@@ -137,7 +140,7 @@ impl Follow {
         cards.sort_unstable();
         cards.dedup();
         let on = match (self.card.as_str(), &cards[..]) {
-            // Never seen with its address: where there is one card alone, it is that.
+            // The address was never seen on any interface. If there is only one interface, use that.
             ("", [one]) => one,
             (card, _) => card,
         };
@@ -150,7 +153,7 @@ impl Follow {
     }
 }
 
-/// Until the node agent stops.
+/// Monitors this node's addresses and reports changes until the daemon stops.
 pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
     let mut now = Moved::of(member.node.config());
     let mut follow: Option<Follow> = None;
@@ -174,13 +177,13 @@ pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
                 }
                 let Some(is) = follow.as_mut().and_then(|follow| follow.look(own, &has)) else { continue };
                 if is != own {
-                    agent.note(None, "address", &format!("this machine's address is {is}"));
+                    agent.note(None, "address", &format!("this machine's IP address changed to {is}"));
                     now = now.at(is);
                 }
             }
             (Some(Err(error)), _) if !blind => {
                 blind = true;
-                tracing::warn!(%error, "this machine's addresses cannot be looked at: another one would not be followed");
+                tracing::warn!(%error, "cannot list this machine's IP addresses; address changes will not be detected");
             }
             _ => {}
         }
@@ -190,13 +193,14 @@ pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
         if let Err(why) = tell(&member, &now).await
             && why != refused
         {
-            agent.note(None, "address", &format!("nobody takes this node's address {}: {why}", now.address));
+            agent.note(None, "address", &format!("no node accepted this node's address {}: {why}", now.address));
             refused = why;
         }
     }
 }
 
-/// Tells the master, or where none is heard whoever answers: the master cannot reach a node that has moved.
+/// Sends the addresses to the master or, failing that, to any reachable member. The master cannot connect to
+/// a node whose address has changed, so this node may not know who is master.
 async fn tell(member: &Member, moved: &Moved) -> Result<(), String> {
     let body = serde_json::to_vec(moved).map_err(|error| error.to_string())?;
     let leader = member.node.raft_view().leader;
@@ -206,7 +210,7 @@ async fn tell(member: &Member, moved: &Moved) -> Result<(), String> {
     for node in leader.into_iter().chain(others) {
         match member.node.call(node, MOVED, body.clone()).await {
             Ok(_) => {
-                tracing::info!(node, address = moved.address, "told this node's address");
+                tracing::info!(node, address = moved.address, "reported this node's address");
                 return Ok(());
             }
             Err(error) => why = error.to_string(),
@@ -215,7 +219,8 @@ async fn tell(member: &Member, moved: &Moved) -> Result<(), String> {
     Err(why)
 }
 
-/// A member has moved; its key says that it is it. It asks again until it finds its addresses in the state.
+/// Handles an address change of `peer`, which is authenticated by its key. The peer retries until its
+/// addresses appear in the state.
 pub(super) fn moved(
     agent: &Arc<Agent>,
     member: &Arc<Member>,
@@ -223,22 +228,23 @@ pub(super) fn moved(
     body: &[u8],
 ) -> Result<Vec<u8>, String> {
     let moved: Moved =
-        serde_json::from_slice(body).map_err(|error| format!("the call cannot be read: {error}"))?;
+        serde_json::from_slice(body).map_err(|error| format!("cannot parse the request: {error}"))?;
     if moved.version != VERSION || !moved.is_sound() {
-        return Err("these addresses are not taken".to_owned());
+        return Err("invalid addresses or unsupported request version".to_owned());
     }
-    // Here, not where entries are applied: programs of all versions apply alike.
+    // Validate here instead of when the entry is applied, because all versions must apply entries
+    // identically.
     member.state().not_virtual(&moved.all()).map_err(|error| error.to_string())?;
-    // One at a time: a majority may be away, and then it waits.
+    // Allow only one change at a time, because a proposal blocks while there is no quorum.
     let Ok(place) = Arc::clone(&member.moving).try_acquire_owned() else {
-        return Err("another node's address is being told".to_owned());
+        return Err("another node's address change is in progress".to_owned());
     };
     let member = Arc::clone(member);
     agent.tasks.spawn(async move {
         let address = moved.address.clone();
         match member.node.propose(moved.command(peer)).await {
-            Ok(done) => tracing::info!(node = peer, address, ?done, "a node's address"),
-            Err(error) => tracing::warn!(node = peer, address, %error, "a node's address is not taken"),
+            Ok(done) => tracing::info!(node = peer, address, ?done, "updated a node's address"),
+            Err(error) => tracing::warn!(node = peer, address, %error, "failed to update a node's address"),
         }
         drop(place);
     });
@@ -268,7 +274,7 @@ mod tests {
         };
         let both = [("a", 1), ("b", 2)];
         assert_eq!(first(Some(ip(1)), &both, true), Some(ip(1)));
-        assert_eq!(first(Some(ip(1)), &both[1..], true), None, "its card may only be late");
+        assert_eq!(first(Some(ip(1)), &both[1..], true), None, "the interface may still be coming up");
         assert_eq!(first(Some(ip(1)), &both[1..], false), Some(ip(2)));
         assert_eq!(first(None, &both[1..], false), Some(ip(2)));
     }
@@ -279,7 +285,7 @@ mod tests {
         type Look<'a> = (&'a [(&'a str, u8)], Option<u8>);
         let looks: [Look<'_>; 15] = [
             (&[("a", 1), ("b", 9)], Some(1)),
-            // The cable is out: another card is not where it is.
+            // The cable is unplugged. The address of another interface must not be used.
             (&[("b", 9)], None),
             (&[("b", 9)], None),
             (&[("b", 9)], None),
@@ -293,16 +299,16 @@ mod tests {
             (&[("a", 2)], None),
             (&[("a", 2)], None),
             (&[("a", 2)], Some(2)),
-            // What it was started with counts as soon as it is back.
+            // The startup address takes precedence as soon as it is back.
             (&[("a", 2), ("a", 1)], Some(1)),
         ];
         let mut now = ip(1);
         for (number, (list, is)) in looks.into_iter().enumerate() {
             let seen = follow.look(now, &has(list));
-            assert_eq!(seen, is.map(ip), "look {number}");
+            assert_eq!(seen, is.map(ip), "poll {number}");
             now = seen.unwrap_or(now);
         }
-        // An address that the machine never had, and a single card; where there are two, nobody knows.
+        // The machine never had the address: a single interface is used, but two are ambiguous.
         for (list, is) in [(&[("a", 2)][..], Some(ip(2))), (&[("a", 2), ("b", 3)], None)] {
             let mut follow = begun();
             let last = (0..5).map(|_| follow.look(ip(1), &has(list))).last();

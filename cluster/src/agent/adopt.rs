@@ -1,4 +1,5 @@
-//! The database group waits for nodes that may never come back: what is said of it, and the operator's choice.
+//! Handles a lost primary. Reports which nodes the database group is waiting for, and lets an operator
+//! promote a replica without them.
 
 use super::member::Member;
 use super::messages::Knowledge;
@@ -12,55 +13,55 @@ use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// After so long the status names the command that gives the missing up.
+/// Waiting time after which the status shows the command that declares the missing nodes lost.
 const HINT_MS: i64 = 120_000;
 
-/// The group has no primary and waits for somebody.
+/// Status of a database group that has no primary and is waiting for missing nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitLine {
-    /// In words.
+    /// Description for operators.
     pub text: String,
-    /// Names of those that are waited for.
+    /// Names of the missing nodes.
     pub nodes: Vec<String>,
-    /// Since when, Unix milliseconds; 0 = not known.
+    /// Start of the wait in Unix milliseconds; 0 if unknown.
     pub since: i64,
-    /// Where each copy stood when it was heard of last.
+    /// Last reported position of each database server.
     pub positions: Vec<PositionLine>,
-    /// Lets the others go on without them; empty during the first two minutes.
+    /// Command that continues without the missing nodes; empty for the first two minutes.
     pub command: String,
 }
 
-/// The last known position of a copy.
+/// Last known replication position of a node's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PositionLine {
     pub node: String,
-    /// The node lives.
+    /// Whether the node is online.
     pub lives: bool,
-    /// `None` = not known.
+    /// Sequence number of the last transaction; `None` if unknown.
     pub position: Option<u64>,
-    /// When that was heard, Unix milliseconds; 0 = never.
+    /// When the position was reported, in Unix milliseconds; 0 if never.
     pub heard: i64,
 }
 
-/// `POST /v1/database/adopt`: without `confirm` nothing is done.
+/// Body of `POST /v1/database/adopt`. Without `confirm`, the request is a dry run.
 #[derive(Debug, Deserialize)]
 pub(super) struct Ask {
     node: String,
     without: Vec<String>,
-    /// Name of the lost primary.
+    /// Name of the lost primary, as confirmation.
     #[serde(default)]
     confirm: Option<String>,
 }
 
-/// What is given up.
+/// The consequences of promoting a replica without the lost nodes.
 #[derive(Debug, Serialize)]
 pub(super) struct Choice {
     node: String,
-    /// The lost primary.
+    /// Name of the lost primary.
     primary: String,
-    /// In words.
+    /// Description for operators.
     text: String,
-    /// Transactions that the lost primary had and this copy has not; `None` = not known.
+    /// Number of transactions that the lost primary had and this replica lacks; `None` if unknown.
     may_lose: Option<u64>,
     positions: Vec<PositionLine>,
     done: bool,
@@ -70,7 +71,7 @@ fn name(state: &ClusterState, node: NodeId) -> String {
     state.nodes.get(&node).map_or_else(|| node.to_string(), |node| node.name.clone())
 }
 
-/// PURE: the positions of all copies, the primary's first.
+/// Returns the positions of all group members, primary first.
 fn positions(state: &ClusterState, group: &Group, known: &Knowledge) -> Vec<PositionLine> {
     let mut nodes: Vec<NodeId> = group.members.keys().copied().collect();
     nodes.sort_by_key(|node| (*node != group.primary, *node));
@@ -86,7 +87,7 @@ fn positions(state: &ClusterState, group: &Group, known: &Knowledge) -> Vec<Posi
     nodes.into_iter().map(line).collect()
 }
 
-/// PURE: what is waited for, in words; `None` = the group has a primary or makes one.
+/// Describes what the group is waiting for. Returns `None` if it has a primary or is promoting one.
 pub(super) fn line(state: &ClusterState, known: &Knowledge) -> Option<WaitLine> {
     let (group, wait) = (state.group.as_ref()?, known.wait.as_ref()?);
     let name = |node: &NodeId| name(state, *node);
@@ -95,15 +96,15 @@ pub(super) fn line(state: &ClusterState, known: &Knowledge) -> Option<WaitLine> 
     let died = state.failovers.iter().filter(|seen| wait.on.contains(&seen.node)).map(|seen| seen.at_ms);
     let since = died.max().unwrap_or(0);
     let mut text = match wait.adopting {
-        Some(node) => format!("by order {} becomes the primary without {}", name(&node), nodes.join(", ")),
+        Some(node) => format!("promoting {} to primary without {}, as requested by an operator", name(&node), nodes.join(", ")),
         None => format!(
-            "there is no primary: {} must come back, nobody else is sure to hold every row",
+            "no primary: waiting for {}, because no other node is guaranteed to have all data",
             nodes.join(", ")
         ),
     };
     if !wait.restarted.is_empty() {
         let theirs = names(&wait.restarted).join(", ");
-        text.push_str(&format!("; {theirs} was restarted and lost what it had received and not applied"));
+        text.push_str(&format!("; {theirs} restarted and lost transactions that were received but not yet applied"));
     }
     let command = match wait.best.filter(|_| known.cluster_now_ms - since >= HINT_MS) {
         Some(best) => {
@@ -114,7 +115,7 @@ pub(super) fn line(state: &ClusterState, known: &Knowledge) -> Option<WaitLine> 
     Some(WaitLine { text, nodes, since, positions: positions(state, group, known), command })
 }
 
-/// PURE: what this choice gives up.
+/// Describes what would be lost by promoting `node`.
 fn choice(state: &ClusterState, known: &Knowledge, group: &Group, wait: &Wait, node: NodeId) -> Choice {
     let (chosen, primary) = (name(state, node), name(state, group.primary));
     let seen = |node| known.positions.get(&node).copied();
@@ -123,25 +124,26 @@ fn choice(state: &ClusterState, known: &Knowledge, group: &Group, wait: &Wait, n
     let may_lose = had.zip(has).map(|(had, has)| had.seq.saturating_sub(has));
     let mut text = match (had, has) {
         (Some(had), Some(has)) => format!(
-            "{primary} had {} transactions when it was heard of last, {chosen} has {has}: {} are lost, and what {primary} wrote after that",
+            "{primary} last reported {} transactions and {chosen} has {has}: {} will be lost, plus \
+             anything {primary} wrote later",
             had.seq,
             had.seq.saturating_sub(has)
         ),
         _ => format!(
-            "it is not known how many transactions {primary} had; what {chosen} lacks of them is lost"
+            "the number of transactions on {primary} is unknown; any that {chosen} lacks will be lost"
         ),
     };
     if !group.members.get(&node).is_some_and(|member| member.verified) {
-        text.push_str(&format!("; the rows of {chosen} were not compared since it led"));
+        text.push_str(&format!("; the data on {chosen} has not been verified since that node was primary"));
     }
     if !wait.restarted.is_empty() {
         let theirs: Vec<String> = wait.restarted.iter().map(|node| name(state, *node)).collect();
-        text.push_str(&format!("; {} lost rows by a restart", theirs.join(", ")));
+        text.push_str(&format!("; {} lost data in a restart", theirs.join(", ")));
     }
     Choice { node: chosen, primary, text, may_lose, positions: positions(state, group, known), done: false }
 }
 
-/// Says what would be given up; with the primary's name typed it is done.
+/// Returns what would be lost, and promotes the replica if the request confirms the name of the lost primary.
 pub(super) async fn order(agent: &Agent, member: &Member, ask: Ask) -> Result<Choice, No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
     let state = member.state();
@@ -149,11 +151,11 @@ pub(super) async fn order(agent: &Agent, member: &Member, ask: Ask) -> Result<Ch
     let node = find(&ask.node)?;
     let without: BTreeSet<NodeId> = ask.without.iter().map(find).collect::<Result<_, No>>()?;
     let Some(group) = &state.group else {
-        return Err(no("the nodes of this cluster run no database".to_owned()));
+        return Err(no("this cluster has no managed database".to_owned()));
     };
     let known = status::ask_leader(agent, member, &member.node.raft_view()).await;
     let Some(known) = known else {
-        let why = "there is no master: the majority of the nodes is away; start them first";
+        let why = "there is no master because most nodes are unreachable; start them first";
         return Err(No(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
     };
     let reports = known.database.iter().map(|(node, known)| (*node, known.report.clone())).collect();
@@ -164,7 +166,7 @@ pub(super) async fn order(agent: &Agent, member: &Member, ask: Ask) -> Result<Ch
     let Some(typed) = ask.confirm else { return Ok(choice) };
     if typed != choice.primary {
         return Err(no(format!(
-            "to confirm, type the name of the lost primary, {}; nothing was changed",
+            "to confirm, enter the name of the lost primary, {}; nothing was changed",
             choice.primary
         )));
     }
@@ -209,7 +211,7 @@ mod tests {
             (early.since, early.nodes.as_slice(), early.command.as_str()),
             (1_000, &["n2".to_owned()][..], "")
         );
-        assert!(early.text.contains("n2 must come back"), "{}", early.text);
+        assert!(early.text.contains("waiting for n2"), "{}", early.text);
         let seen: Vec<_> =
             early.positions.iter().map(|line| (line.node.as_str(), line.lives, line.position)).collect();
         assert_eq!(seen, [("n2", false, Some(90)), ("n3", true, None), ("n4", true, Some(70))]);

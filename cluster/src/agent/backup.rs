@@ -1,5 +1,5 @@
-//! Backups, made beside the node agent: it has the database's user and the cluster's key, and the worker has neither. The
-//! work comes from outside ([`Maker`]): nothing here knows files or programs.
+//! Runs backups for the worker, which has neither the database's system user nor the cluster key. This module
+//! contains no file or process handling; a [`BackupRunner`] supplies it.
 
 use super::outside::Outside;
 use super::sock::No;
@@ -11,13 +11,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Makes a backup when one is due.
+/// Creates a backup if one is due.
 pub type Maker = Outside<BackupOrder, BackupState>;
 
-/// The last order, and how far it is.
+/// Run number and progress of the most recent backup request.
 pub(super) type Last = Mutex<Option<(i64, watch::Receiver<BackupState>)>>;
 
-/// Longest look at the folder: a person waits for it, and who asks for him gives up after 30 s.
+/// Timeout for testing the backup destination. A user is waiting for the result, and the client times out
+/// after 30 s.
 const LOOK: Duration = Duration::from_secs(28);
 
 fn no(why: &str) -> No {
@@ -25,16 +26,16 @@ fn no(why: &str) -> No {
 }
 
 fn maker(agent: &Agent) -> Result<Maker, No> {
-    agent.config.backups.clone().ok_or_else(|| no("this node runs no database to back up"))
+    agent.config.backups.clone().ok_or_else(|| no("this node has no database to back up"))
 }
 
-/// Tries the folder out. A backup that is being made there goes on.
+/// Tests the backup destination without interrupting a running backup.
 pub(super) async fn look(agent: &Arc<Agent>, order: BackupOrder) -> Result<BackupState, No> {
     let looked = timeout(LOOK, maker(agent)?.run(order)).await;
-    looked.map_err(|_| no("the folder for backups does not answer: its disk or server may be gone"))
+    looked.map_err(|_| no("the backup destination is not responding; its disk or server may be unavailable"))
 }
 
-/// Begins, or says how far it is.
+/// Starts a backup run, or returns its progress if the run number is already known.
 pub(super) fn order(agent: &Arc<Agent>, order: BackupOrder) -> Result<BackupState, No> {
     let maker = maker(agent)?;
     let mut last = locked(&agent.backup);
@@ -44,7 +45,7 @@ pub(super) fn order(agent: &Arc<Agent>, order: BackupOrder) -> Result<BackupStat
             return Ok(state);
         }
         if state.running {
-            return Err(no("another backup is being made on this node"));
+            return Err(no("another backup is in progress on this node"));
         }
     }
     let running = BackupState { running: true, ..BackupState::default() };

@@ -1,7 +1,8 @@
-//! The node's part in a database group: hands the master's orders to the supervisor of this node's server, and brings
-//! its reports back. The supervisor comes from outside ([`Hand`]): nothing here knows SQL or processes.
+//! This node's side of a database group. Forwards the master's commands to the supervisor of the local
+//! database server, and the supervisor's reports to the master. This module contains no SQL or process
+//! handling; a [`SupervisorLauncher`] supplies the supervisor.
 //!
-//! Each of the databases that the nodes run has a group, a supervisor and a desk of its own.
+//! Each managed database has its own group, supervisor and supervisor handle.
 
 use super::member::Member;
 use super::messages::{GroupOrder, GroupReport};
@@ -19,50 +20,50 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Name of the administration account of a database that the nodes run.
+/// Name of the admin account of a managed database.
 pub const ADMIN: &str = "elpis-admin";
-/// Name of the account by which consoles and workers use the history database that the nodes run.
+/// Name of the account that consoles and workers use for the managed history database.
 pub const HISTORY: &str = "elpis-history";
-/// Renewals that carry news are at least so far apart.
+/// Minimum interval between lease renewals triggered by a changed report.
 const NEWS: Duration = Duration::from_millis(10);
 
-/// What the supervisor is to bring about, and what it needs for that.
+/// The state that the supervisor must reach, and the data that it needs to do so.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Task {
-    /// Term and round of the order: a supervisor obeys the newest.
+    /// Term and round of the command. A supervisor follows the latest command.
     pub newest: (u64, u64),
     pub order: Order,
-    /// How far the members of the group have applied; `None` = not known.
+    /// Positions that the group members have applied; `None` if unknown.
     pub applied: Option<Applied>,
     pub context: Arc<Context>,
 }
 
-/// What actions need to know of the cluster.
+/// Cluster data that the supervisor's actions need.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Context {
-    /// This node.
+    /// ID of this node.
     pub node: NodeId,
-    /// Accounts under which nodes replicate.
+    /// Replication account of each node.
     pub replication: BTreeMap<NodeId, Login>,
-    /// The administration account; of the history database the one that everybody uses.
+    /// The admin account. For the history database, this is the account that all clients share.
     pub admin: Login,
-    /// Fence rows as Raft has them: writer, session.
+    /// Fence rows according to Raft, as (writer, session).
     pub fence: Vec<(String, u64)>,
 }
 
-/// A database account.
+/// Credentials of a database account.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Login {
     pub user: String,
     pub password: Secret,
 }
 
-/// What connects the supervisor with its node agent.
+/// The channels between a supervisor and its node daemon.
 #[derive(Debug)]
 pub struct Wires {
-    /// Whose server it is.
+    /// The database to supervise.
     pub kind: DatabaseKind,
-    /// `None` until the cluster runs its database itself.
+    /// The current task; `None` until the cluster manages this database.
     pub tasks: watch::Receiver<Option<Task>>,
     pub reports: watch::Sender<Option<Told>>,
     pub gate: GateOrders,
@@ -70,19 +71,21 @@ pub struct Wires {
     pub stop: CancellationToken,
 }
 
-/// A report, and which order it was made under.
+/// A supervisor's report, with the command that was in effect when it was created.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Told {
     pub term: u64,
     pub order: Order,
-    /// Its echo is the round of the order.
+    /// The report. Its `echo` field is the round of the command.
     pub report: Report,
-    /// For the status alone: a changed number of bytes is no news, and of what it means the report has the level.
+    /// Disk usage, for the status only. A changed byte count does not trigger a renewal; `report` contains
+    /// the resulting disk space level.
     pub disks: Disks,
 }
 
 impl Told {
-    /// Whether the master should hear of it at once: everything but positions.
+    /// Returns whether the master must be informed immediately, which is the case for any change except a
+    /// position.
     fn is_news(&self, before: &Told) -> bool {
         let still = |told: &Told| {
             let mut report = told.report.clone();
@@ -96,17 +99,17 @@ impl Told {
 
 type Say = dyn Fn(&str, &str) + Send + Sync;
 
-/// Where the supervisor tells what an operator should see.
+/// Sink for the events that the supervisor reports to operators.
 #[derive(Clone)]
 pub struct Events(Arc<Say>);
 
 impl Events {
-    /// From a function that takes kind and text.
+    /// Creates a sink from a function that receives each event's kind and text.
     pub fn new(take: impl Fn(&str, &str) + Send + Sync + 'static) -> Events {
         Events(Arc::new(take))
     }
 
-    /// Something happened.
+    /// Records an event.
     pub fn say(&self, kind: &str, text: &str) {
         (self.0)(kind, text);
     }
@@ -114,14 +117,14 @@ impl Events {
 
 impl fmt::Debug for Events {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Events")
+        f.write_str("EventSink")
     }
 }
 
-/// Runs the supervisor of a node's database server until the wires' token is cancelled.
+/// Runs the supervisor of a node's database server until the token in its channels is cancelled.
 pub type Hand = Outside<Wires, ()>;
 
-/// Orders to the database gate of this node. Clones share everything.
+/// Controls this node's database proxy. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct GateOrders {
     orders: Arc<watch::Sender<Option<Traffic>>>,
@@ -129,7 +132,8 @@ pub struct GateOrders {
 }
 
 impl GateOrders {
-    /// Orders this traffic; the same as before is no new order.
+    /// Sets the traffic that the proxy allows and returns the command's sequence number. Unchanged settings
+    /// keep their number.
     pub fn set(&self, wanted: &Traffic) -> u64 {
         let mut number = 0;
         self.orders.send_if_modified(|held| {
@@ -137,7 +141,7 @@ impl GateOrders {
             let same = before.number > 0 && Traffic { number: before.number, ..wanted.clone() } == *before;
             number = before.number + u64::from(!same);
             if !same {
-                // A restarted node agent must not repeat a number: the gate lives on.
+                // The proxy outlives a daemon restart, so a restarted daemon must not reuse a number.
                 number = number.max(crate::types::boot_ms().unsigned_abs());
                 *before = Traffic { number, ..wanted.clone() };
             }
@@ -146,33 +150,35 @@ impl GateOrders {
         number
     }
 
-    /// The order now; `None` = none was given yet.
+    /// Returns the current settings, or `None` if none have been set.
     #[must_use]
     pub fn now(&self) -> Option<Traffic> {
         self.orders.borrow().clone()
     }
 
-    /// Port at which the gate takes this node's server to its source, as it said last.
+    /// Returns the port on which the proxy forwards the local server to its replication source, as last
+    /// reported by the proxy.
     #[must_use]
     pub fn port(&self) -> Option<u16> {
         Some(self.done.borrow().replication_port).filter(|port| *port > 0)
     }
 
-    /// Waits until the gate obeys this order or a later one; the answer is its replication port. `None` = not in time.
+    /// Waits until the proxy has applied command `number` or a later one. Returns the proxy's replication
+    /// port, or `None` on timeout.
     pub async fn obeyed(&mut self, number: u64, limit: Duration) -> Option<u16> {
         let done = timeout(limit, self.done.wait_for(|done| done.number >= number)).await;
         done.ok()?.ok().map(|done| done.replication_port)
     }
 }
 
-/// The wires' other ends.
+/// The daemon's ends of the [`SupervisorChannels`].
 #[derive(Debug)]
 pub(super) struct Desk {
     tasks: watch::Sender<Option<Task>>,
     reports: watch::Receiver<Option<Told>>,
     pub(super) traffic: Arc<watch::Sender<Option<Traffic>>>,
     done: watch::Sender<TrafficDone>,
-    /// Taken when the supervisor starts.
+    /// Sender for reports; moved to the supervisor when it starts.
     report_to: Mutex<Option<watch::Sender<Option<Told>>>>,
 }
 
@@ -190,7 +196,7 @@ impl Default for Desk {
 }
 
 impl Desk {
-    /// Takes the master's order.
+    /// Passes a command from the master to the supervisor, unless the supervisor already has a newer one.
     pub(super) fn obey(&self, term: u64, order: &GroupOrder) {
         self.tasks.send_if_modified(|task| {
             let Some(task) = task.as_mut().filter(|task| (term, order.round) > task.newest) else {
@@ -203,29 +209,29 @@ impl Desk {
         });
     }
 
-    /// What the supervisor says, for the master of this term.
+    /// Returns the supervisor's latest report for the master of `term`.
     pub(super) fn report(&self, term: u64) -> Option<GroupReport> {
         let told = self.reports.borrow().clone()?;
         let mut report = told.report;
         if told.term != term {
-            // What was obeyed of an earlier master says nothing of this one's rounds.
+            // Rounds acknowledged to an earlier master are meaningless to the current one.
             report.echo = 0;
         }
         Some(GroupReport { report, disks: told.disks })
     }
 
-    /// What the supervisor told last.
+    /// Returns the supervisor's latest report.
     pub(super) fn told(&self) -> Option<Told> {
         self.reports.borrow().clone()
     }
 
-    /// The gate obeys.
+    /// Records that the proxy has applied a command.
     pub(super) fn gate_obeys(&self, done: TrafficDone) {
         self.done.send_replace(done);
     }
 }
 
-/// Starts the supervisor and tells it what changes, until the node agent stops.
+/// Starts the supervisor and forwards state changes to it until the daemon stops.
 pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>, kind: DatabaseKind) {
     let desk = member.desk.of(kind);
     let Some((hand, reports)) = agent.config.database.clone().zip(locked(&desk.report_to).take()) else {
@@ -293,7 +299,7 @@ fn context(state: &ClusterState, member: &Member, kind: DatabaseKind) -> Context
             context.replication.insert(*id, Login { user, password });
         }
         if kind == DatabaseKind::History {
-            // Whoever writes there finds what is there already: nobody has to be kept out.
+            // The history database needs no fence, because its writers detect rows that already exist.
             continue;
         }
         for role in Role::with_account() {
@@ -304,7 +310,7 @@ fn context(state: &ClusterState, member: &Member, kind: DatabaseKind) -> Context
         context.admin = Login { user: HISTORY.to_owned(), password: Secret(key.history_password()) };
         return context;
     }
-    // Holding an address writes nothing.
+    // Virtual IP jobs do not write to the database, so they need no fence.
     let writes = state.jobs.iter().filter(|(name, _)| !name.starts_with(ADDRESS_JOB));
     context.fence.extend(writes.map(|(name, job)| (format!("job/{name}"), job.epoch)));
     if let Some(named) = &state.database {

@@ -1,4 +1,4 @@
-//! Making a cluster and joining one, asked for over `node.sock`.
+//! Handles requests on `node.sock` to create or join a cluster.
 
 use super::sock::No;
 use super::{Agent, locked, orders, timing};
@@ -12,56 +12,56 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 
-/// `POST /v1/cluster/init`.
+/// Body of `POST /v1/cluster/init`.
 #[derive(Deserialize)]
 pub(super) struct Init {
     name: String,
-    /// A database outside the nodes.
+    /// Set to use an external database.
     #[serde(default)]
     database: Option<orders::Endpoint>,
-    /// The nodes run the database.
+    /// Set to use a managed database, which runs on the nodes.
     #[serde(default)]
     managed: Option<orders::Managed>,
 }
 
-/// Its answer.
+/// Response to `POST /v1/cluster/init`.
 #[derive(Debug, Serialize)]
 pub(super) struct Made {
     node: u64,
     cluster: String,
 }
 
-/// `POST /v1/cluster/join`.
+/// Body of `POST /v1/cluster/join`.
 #[derive(Deserialize)]
 pub(super) struct Join {
     address: String,
     words: String,
 }
 
-/// `GET /v1/cluster/join`.
+/// Response to `GET /v1/cluster/join`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct JoinStatus {
-    /// The step under way; empty before the first and after the last.
+    /// The current step; empty before the first step and after the last.
     pub step: String,
-    /// Seconds since the join was asked for.
+    /// Seconds since the join was requested.
     pub seconds: f64,
     pub done: bool,
-    /// Everything that is wrong; empty = nothing.
+    /// All errors that occurred; empty if there were none.
     pub error: String,
     pub steps: Vec<Step>,
 }
 
-/// A step of a join that is over.
+/// A completed step of a join.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Step {
     pub name: String,
     pub seconds: f64,
 }
 
-/// Makes a cluster of this node.
+/// Creates a cluster with this node as its only member.
 pub(super) async fn init(agent: &Arc<Agent>, init: Init) -> Result<Made, No> {
     if init.name.trim().is_empty() {
-        return Err(No::bad("a cluster has a name; give one"));
+        return Err(No::bad("a cluster name is required"));
     }
     let config = raft_node::Config { profile: timing::choose(agent).await, ..agent.config.raft.clone() };
     let Ok(mut identity) = agent.identity.try_lock() else { return Err(busy()) };
@@ -75,7 +75,7 @@ pub(super) async fn init(agent: &Arc<Agent>, init: Init) -> Result<Made, No> {
     let made = Made { node: node.id(), cluster: node.state().borrow().uuid.clone() };
     agent.enter(node, &identity);
     drop(identity);
-    agent.note(None, "cluster", &format!("cluster {} made", init.name));
+    agent.note(None, "cluster", &format!("created cluster {}", init.name));
     if let Some(managed) = init.managed {
         let member = agent.member().ok_or_else(No::no_cluster)?;
         orders::managed(&member, managed).await?;
@@ -83,16 +83,17 @@ pub(super) async fn init(agent: &Arc<Agent>, init: Init) -> Result<Made, No> {
     if let Some(endpoint) = init.database {
         let member = agent.member().ok_or_else(No::no_cluster)?;
         orders::set_database(&member, endpoint).await.map_err(|No(status, why)| {
-            No(status, format!("the cluster is made, but its database is not: {why}; name it with `elpis cluster database`"))
+            No(status, format!("the cluster was created, but its database could not be set: {why}; set it with `elpis \
+             cluster database`"))
         })?;
     }
     Ok(made)
 }
 
-/// Begins to join; the work goes on after the answer.
+/// Starts joining a cluster in a background task.
 pub(super) fn join(agent: &Arc<Agent>, join: Join) -> Result<(), No> {
     if agent.member().is_some() {
-        let why = "this node belongs to a cluster; empty its data folder before it joins another";
+        let why = "this node is already part of a cluster; empty its data directory before joining another";
         return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     let Ok(identity) = Arc::clone(&agent.identity).try_lock_owned() else { return Err(busy()) };
@@ -117,12 +118,12 @@ async fn work(agent: Arc<Agent>, mut identity: OwnedMutexGuard<Identity>, join: 
             None
         }
         Err(error) => {
-            tracing::warn!(%error, "not joined");
+            tracing::warn!(%error, "failed to join the cluster");
             if identity.place.is_some() {
-                // Admitted already: a start goes on from here.
+                // The node was already admitted, so a normal start completes the join.
                 match RaftNode::start(agent.config.raft.clone(), identity.clone()).await {
                     Ok(node) => agent.enter(node, &identity),
-                    Err(error) => tracing::error!(%error, "this node is admitted but cannot start"),
+                    Err(error) => tracing::error!(%error, "this node was admitted but failed to start"),
                 }
             }
             Some(error.reasons().join("; "))
@@ -131,7 +132,7 @@ async fn work(agent: Arc<Agent>, mut identity: OwnedMutexGuard<Identity>, join: 
     locked(&agent.join).end(error);
 }
 
-/// A join under way, or over.
+/// Progress of a running or finished join.
 #[derive(Debug, Default)]
 pub(super) struct Joining {
     began: Option<i64>,
@@ -147,7 +148,7 @@ impl Joining {
         Joining { began: Some(monotonic_ms()), ..Joining::default() }
     }
 
-    /// It is over; `None` = well.
+    /// Marks the join as finished; `error` is `None` on success.
     pub(super) fn end(&mut self, error: Option<String>) {
         self.step.clear();
         self.ended = Some(monotonic_ms());
@@ -155,7 +156,7 @@ impl Joining {
         self.done = self.error.is_empty();
     }
 
-    /// It has been over for so long.
+    /// Returns the time since the join finished, or zero while it is running.
     pub(super) fn over_for(&self) -> Duration {
         let passed = self.ended.map_or(0, |ended| monotonic_ms() - ended);
         Duration::from_millis(u64::try_from(passed).unwrap_or(0))
@@ -168,7 +169,7 @@ impl Joining {
         }
     }
 
-    /// As the socket shows it.
+    /// Returns the progress as reported on `node.sock`.
     pub(super) fn status(&self) -> JoinStatus {
         let until = self.ended.unwrap_or_else(monotonic_ms);
         let passed = self.began.map_or(0, |began| u64::try_from(until - began).unwrap_or(0));
@@ -187,6 +188,6 @@ fn seconds(ms: u64) -> f64 {
 }
 
 fn busy() -> No {
-    let why = "a cluster is being made or joined here just now; wait for it";
+    let why = "this node is already creating or joining a cluster; wait for that to finish";
     No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned())
 }

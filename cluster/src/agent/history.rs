@@ -1,4 +1,4 @@
-//! The history database that the nodes run: an operator wants one, or wants it no more; how it stands.
+//! Enables, disables and reports the status of the managed history database.
 
 use super::member::Member;
 use super::messages::{GroupKnowledge, Knowledge};
@@ -10,46 +10,47 @@ use elpis_node_api::{DatabaseKind, NodeId};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-/// The history database in the status.
+/// Status of the managed history database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HistoryLine {
-    /// Node whose server takes statements, or will.
+    /// Name of the node whose server is, or is about to become, the primary.
     pub primary: String,
-    /// It does now.
+    /// Whether the primary currently accepts writes.
     pub works: bool,
-    /// Hardly anything of its disk is free: it takes no more samples.
+    /// Whether the primary's disk is nearly full, so that it accepts no more samples.
     pub short_of_room: bool,
-    /// As that of the main database: `sync` = another copy holds every commit, and would go on.
+    /// Replication mode, as for the main database. `sync` means that a replica has every commit and can take
+    /// over.
     pub mode: String,
-    /// Other nodes with a whole copy.
+    /// Names of the nodes with a complete replica.
     pub copies: Vec<String>,
-    /// Nodes that are to have one, and have none yet or one that is not compared.
+    /// Names of the nodes whose replica is still missing or unverified.
     pub joining: Vec<String>,
 }
 
-/// An operator wants one: a node begins to make it, unless it is there.
+/// Enables the history database. One node starts creating it, unless it already exists.
 pub(super) async fn begin(agent: &Agent, member: &Member) -> Result<(), No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, format!("{why}; nothing was changed"));
     let state = member.state();
     let known = status::ask_leader(agent, member, &member.node.raft_view()).await;
-    let known = known.ok_or_else(|| no("there is no master to ask".to_owned()))?;
+    let known = known.ok_or_else(|| no("the cluster has no master".to_owned()))?;
     if let Some(why) = against(&state, &known) {
         return Err(no(why));
     }
     let with_disk = |known: &&GroupKnowledge| known.disks.disks.iter().any(|disk| disk.what == "history");
     let disks = known.database.iter().filter(|(_, known)| with_disk(known)).map(|(node, _)| *node).collect();
     let primary = state.history_begins_on(&disks);
-    let primary = primary.ok_or_else(|| no("no node that is up could keep it".to_owned()))?;
+    let primary = primary.ok_or_else(|| no("no online node can host the history database".to_owned()))?;
     order(member, history::Change::Begin { primary }).await
 }
 
-/// An operator wants it no more: its servers end, and their files stay.
+/// Disables the history database. Its servers stop, and their files are retained.
 pub(super) async fn rest(member: &Member) -> Result<(), No> {
     order(member, history::Change::Rest).await
 }
 
-/// A drained node leads the history database no more, where the other copy holds every commit.
+/// Moves the history primary off a drained node, provided that the replica has every commit.
 pub(super) async fn give_away(agent: &Agent, member: &Member, node: NodeId) {
     let state = member.state();
     let kind = DatabaseKind::History;
@@ -58,7 +59,7 @@ pub(super) async fn give_away(agent: &Agent, member: &Member, node: NodeId) {
     };
     let takes = |id: &NodeId| state.nodes.get(id).is_some_and(|node| node.live() && !node.draining);
     let why = match group.heirs().into_iter().find(takes) {
-        None => "no other node holds every commit".to_owned(),
+        None => "no other node has every commit".to_owned(),
         Some(heir) => {
             let entry = Entry::FailoverStart { epoch: group.epoch + 1, prefer: Some(heir) };
             match member.node.propose(Command::group(kind, entry)).await {
@@ -67,7 +68,7 @@ pub(super) async fn give_away(agent: &Agent, member: &Member, node: NodeId) {
             }
         }
     };
-    agent.note(None, "database", &format!("a drained node goes on leading the history database: {why}"));
+    agent.note(None, "database", &format!("the history database's primary remains on a drained node: {why}"));
 }
 
 async fn order(member: &Member, change: history::Change) -> Result<(), No> {
@@ -80,32 +81,33 @@ async fn order(member: &Member, change: history::Change) -> Result<(), No> {
     Ok(())
 }
 
-/// PURE: what stands against a history database of the nodes' own.
+/// Returns the reason why the managed history database cannot be enabled, if any.
 fn against(state: &ClusterState, known: &Knowledge) -> Option<String> {
     if state.group.is_none() {
-        let why = "the nodes of this cluster run no database; run the history database on a server of your own, and name it \
-                   with --url";
+        let why = "this cluster has no managed database; run the history database on your own server and specify \
+         it with --url";
         return Some(why.to_owned());
     }
     if state.history.is_some() {
-        // All members knew it when it was first written.
+        // All members supported the history database when it was first enabled.
         return None;
     }
     let level = |id: &NodeId| known.nodes.get(id)?.duties.as_ref().map(|duties| duties.level);
-    // One that is away may come back with another version.
+    // An offline node may come back with a different version.
     let old = state.members().filter(|(id, node)| !node.live() || level(id) < Some(history::LEVEL));
     let old: Vec<&str> = old.map(|(_, node)| node.name.as_str()).collect();
     if !old.is_empty() {
         return Some(format!(
-            "{} is down, or runs a program that is too old to know a history database of the nodes; start it, or update it",
+            "{} is down, or its version is too old to support a managed history database; start or \
+             update it",
             old.join(", ")
         ));
     }
     let updates = state.rollout.as_ref().is_some_and(|rollout| rollout.ended_ms.is_none());
-    updates.then(|| "an update goes on: wait for its end, or stop it with `elpis update stop`".to_owned())
+    updates.then(|| "an update is in progress; wait for it to finish, or stop it with `elpis update stop`".to_owned())
 }
 
-/// PURE: how it stands; `None` = there is none.
+/// Returns the status of the history database, or `None` if it is not enabled.
 pub(super) fn line(state: &ClusterState, known: Option<&Knowledge>) -> Option<HistoryLine> {
     let group = state.group_of(DatabaseKind::History).filter(|_| !state.rests(DatabaseKind::History))?;
     let name = |id: &NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.clone());
@@ -142,21 +144,21 @@ mod tests {
         };
         let nodes = (2..5).map(|id| (id, heard(history::LEVEL))).collect();
         let mut known = Knowledge { nodes, ..Knowledge::default() };
-        assert!(against(&state, &known).unwrap().contains("run no database"));
+        assert!(against(&state, &known).unwrap().contains("no managed database"));
         state.group = Some(Group::new(2));
         assert_eq!(against(&state, &known), None);
         known.nodes.insert(4, heard(1));
         assert!(
-            against(&state, &known).unwrap().starts_with("n4 is down, or runs a program that is too old")
+            against(&state, &known).unwrap().starts_with("n4 is down, or its version is too old")
         );
         known.nodes.insert(4, NodeKnowledge::default());
-        assert!(against(&state, &known).is_some(), "it does not even say");
+        assert!(against(&state, &known).is_some(), "the node reports no compatibility level");
         known.nodes.insert(4, heard(history::LEVEL));
         let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
         state.apply(300, &over).unwrap();
         assert!(against(&state, &known).unwrap().starts_with("n3 is down"));
         state.apply(301, &Command::History(history::Change::Begin { primary: 2 })).unwrap();
-        assert_eq!(against(&state, &known), None, "all knew it when the first was written");
+        assert_eq!(against(&state, &known), None, "all members supported it when it was first enabled");
     }
 
     #[test]

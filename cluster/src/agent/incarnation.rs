@@ -1,12 +1,12 @@
-//! The incarnation counters: one a role, on disk, synced before a number is handed out, so that no two processes of a
-//! role ever write under the same one.
+//! Incarnation counters, one per role. A counter is synced to disk before its value is issued, so two
+//! processes of a role never write under the same incarnation.
 
 use elpis_node_api::Role;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Format of the file.
+/// Version of the file format.
 const FILE: u32 = 1;
 
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -15,20 +15,20 @@ struct Stored {
     counters: BTreeMap<Role, u64>,
 }
 
-/// The counters.
+/// The persistent incarnation counters of this node.
 #[derive(Debug)]
 pub struct Incarnations {
     path: PathBuf,
     counters: BTreeMap<Role, u64>,
-    /// No number up to this one is handed out.
+    /// Lower bound: only numbers above it are issued.
     base: u64,
 }
 
 impl Incarnations {
-    /// Reads `incarnations.json` of the folder; a missing file is a fresh node.
+    /// Reads `incarnations.json` in the given directory. A missing file means a new node.
     ///
     /// # Errors
-    /// When it cannot be read, or is damaged: guessing low would let an old process write.
+    /// If the file is unreadable or corrupt. Guessing too low a counter would allow an old process to write.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let path = folder.join("incarnations.json");
         let counters = match std::fs::read(&path) {
@@ -36,7 +36,7 @@ impl Incarnations {
                 let stored: Stored = serde_json::from_slice(&body).map_err(io::Error::other)?;
                 if stored.version != FILE {
                     return Err(io::Error::other(format!(
-                        "{} has version {}, this program knows {FILE}",
+                        "{} has format version {}, but only version {FILE} is supported",
                         path.display(),
                         stored.version
                     )));
@@ -49,32 +49,33 @@ impl Incarnations {
         Ok(Incarnations { path, counters, base: 0 })
     }
 
-    /// The last number handed out for the role, or the base; 0 = none.
+    /// Returns the last number issued for the role, or the base if that is higher; 0 if there is neither.
     #[must_use]
     pub fn last(&self, role: Role) -> u64 {
         self.counters.get(&role).copied().unwrap_or(0).max(self.base)
     }
 
-    /// From now on every number is above this one: processes of an earlier node of the same name had lower ones.
+    /// Ensures that all future numbers are above `base`, which covers those used by an earlier node of the
+    /// same name.
     pub fn above(&mut self, base: u64) {
         self.base = base;
     }
 
-    /// The next number, on disk when this returns.
+    /// Issues the next number, which is on disk when this function returns.
     ///
     /// # Errors
-    /// When it cannot be kept; then it must not be used.
+    /// If the number cannot be persisted. It must not be used then.
     pub fn next(&mut self, role: Role) -> io::Result<u64> {
         let next = self.last(role).saturating_add(1);
         self.keep(role, next)?;
         Ok(next)
     }
 
-    /// Takes note of a number that a living process holds although this file does not know it: the file was lost.
-    /// Without this the next process would get a number that the database's fence refuses for ever.
+    /// Raises the counter to the number of a running process, which is higher if the file was lost. Otherwise
+    /// the next process would get a number that the database fence rejects permanently.
     ///
     /// # Errors
-    /// When it cannot be kept.
+    /// If the number cannot be persisted.
     pub fn seen(&mut self, role: Role, number: u64) -> io::Result<()> {
         if number > self.last(role) { self.keep(role, number) } else { Ok(()) }
     }

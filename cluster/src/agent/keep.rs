@@ -1,4 +1,4 @@
-//! Looks after the server processes of this node, and after Raft itself.
+//! Watchdog for this node's services and for Raft.
 
 use super::{Agent, AgentError, locked};
 use crate::recovery::GivenUp;
@@ -8,16 +8,17 @@ use std::time::Duration;
 
 const PACE: Duration = Duration::from_millis(100);
 
-/// The cluster went on without this node: it ends, and the next start serves nothing. Without the mark it would be told
-/// once more.
+/// Stops the daemon because the cluster has continued without this node. After a restart, the marker file
+/// prevents the node from serving anything. If the marker cannot be written, the cluster rejects the node
+/// again.
 fn given_up(agent: &Agent, generation: u64, mark: &GivenUp) {
     if let Err(error) = mark.write(&agent.config.raft.data_dir) {
-        tracing::warn!(%error, "that this node was given up cannot be kept");
+        tracing::warn!(%error, "failed to record that this node was evicted");
     }
     agent.fail(AgentError::GivenUp(mark.words(generation)));
 }
 
-/// Until the node agent stops.
+/// Runs the watchdog until the daemon stops.
 pub(super) async fn run(agent: Arc<Agent>) {
     let mut ticks = super::every(PACE);
     let mut before = boot_ms();
@@ -28,8 +29,8 @@ pub(super) async fn run(agent: Arc<Agent>) {
         }
         let member = agent.member();
         let moves = member.as_ref().map(|member| member.moves_from_here()).unwrap_or_default();
-        // When this process (and so perhaps the whole machine) stood still, heartbeats wait in the socket: whoever was
-        // silent only because nobody listened gets the time to be heard.
+        // If this process (and possibly the whole machine) stalled, heartbeats are still queued on the
+        // socket. Allow time to read them before treating a service as hung.
         let now = boot_ms();
         let stood_still = now - before > 5 * i64::try_from(PACE.as_millis()).unwrap_or(i64::MAX / 8);
         before = now;

@@ -1,4 +1,5 @@
-//! The master's work: answers renewals, and turns what the pure [`Leader`] decides into log entries.
+//! The master's tasks: handles lease renewals and turns the decisions of the pure [`Leader`] into Raft log
+//! entries.
 
 mod group;
 
@@ -25,25 +26,27 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 const PACE: Duration = Duration::from_millis(50);
-/// A clock this far off is worth a warning.
+/// Clock skew above which the status shows a warning.
 const SKEW_MS: i64 = 1000;
-/// The first result after a failover is awaited for so long.
+/// How long to wait for the first stored result after a failover.
 const AWAIT_MS: i64 = 60_000;
-/// The pace of a rollout.
+/// Interval between rollout planning steps.
 const ROLL_OUT_MS: i64 = 1000;
-/// Pause between two tries to give the leadership away while draining.
+/// Minimum interval between attempts to transfer leadership.
 const TRANSFER_MS: i64 = 5000;
 
-/// What the master knows and does beside the pure [`Leader`].
+/// The master's state in addition to the pure [`Leader`].
 #[derive(Debug)]
 pub(super) struct Leading {
     leader: Mutex<Option<Leader>>,
     patience: Profile,
-    /// Services and clock skew as the last renewals told them.
+    /// Service states and clock skew from each node's latest renewal.
     heard: Mutex<BTreeMap<NodeId, Heard>>,
-    /// Failovers whose first result is awaited: (node, at_ms) -> map revision under which it must be stored.
+    /// Failovers that are waiting for their first result. Maps (node, at_ms) to the minimum map revision
+    /// under which the result must be stored.
     awaited: Mutex<BTreeMap<(NodeId, i64), u64>>,
-    /// One command of the leader in flight, one line of the timeline, one transfer.
+    /// Whether a command of the leader is in flight. Timeline entries and leadership transfers are likewise
+    /// limited to one at a time.
     proposing: AtomicBool,
     telling: AtomicBool,
     transferred: AtomicI64,
@@ -53,7 +56,7 @@ pub(super) struct Leading {
     updating: AtomicBool,
 }
 
-/// What the master knows of versions, and its part of a rollout.
+/// The nodes' version reports and the master's rollout state.
 #[derive(Debug, Default)]
 struct Updates {
     seen: BTreeMap<NodeId, Seen>,
@@ -87,15 +90,15 @@ impl Leading {
         }
     }
 
-    /// Asks or tells the pure leader.
+    /// Runs `work` on the pure leader, creating the leader on first use.
     fn with<T>(&self, me: NodeId, work: impl FnOnce(&mut Leader) -> T) -> T {
         work(locked(&self.leader).get_or_insert_with(|| Leader::new(me, self.patience)))
     }
 }
 
-/// Answers the calls of other node agents, and this one's own.
+/// Registers the handler for calls from other node daemons and from this one.
 pub(super) fn answer_calls(agent: &Arc<Agent>, member: &Arc<Member>) {
-    // Weak: the node holds the handler, and the member holds the node.
+    // Weak references avoid a cycle: the node owns the handler, and the member owns the node.
     let (agent, member) = (Arc::downgrade(agent), Arc::downgrade(member));
     let node = member.upgrade().map(|member| member.node.clone());
     if let Some(node) = node {
@@ -103,7 +106,7 @@ pub(super) fn answer_calls(agent: &Arc<Agent>, member: &Arc<Member>) {
             let (agent, member) = (agent.clone(), member.clone());
             async move {
                 if kind == IMAGE {
-                    let agent = agent.upgrade().ok_or("this node agent stops")?;
+                    let agent = agent.upgrade().ok_or("this node daemon is stopping")?;
                     return update::part(agent, body).await;
                 }
                 answer(&agent, &member, peer, &kind, &body)
@@ -120,18 +123,18 @@ fn answer(
     body: &[u8],
 ) -> Result<Vec<u8>, String> {
     let (Some(agent), Some(member)) = (agent.upgrade(), member.upgrade()) else {
-        return Err("this node agent stops".to_owned());
+        return Err("this node daemon is stopping".to_owned());
     };
-    let odd = |error: serde_json::Error| format!("the call {kind} cannot be read: {error}");
+    let odd = |error: serde_json::Error| format!("cannot parse the {kind} request: {error}");
     match kind {
-        RENEW if body.len() > MAX_RENEWAL => Err(format!("a renewal of {} bytes is too long", body.len())),
+        RENEW if body.len() > MAX_RENEWAL => Err(format!("the renewal request is too large ({} bytes)", body.len())),
         RENEW => {
             let renew = serde_json::from_slice(body).map_err(odd)?;
             serde_json::to_vec(&renewal(&agent, &member, peer, renew)).map_err(odd)
         }
         STATUS => {
             let _: Ask = serde_json::from_slice(body).map_err(odd)?;
-            let knowledge = knowledge(&agent, &member).ok_or("this node does not lead")?;
+            let knowledge = knowledge(&agent, &member).ok_or("this node is not the master")?;
             serde_json::to_vec(&knowledge).map_err(odd)
         }
         ALIVE => {
@@ -147,7 +150,7 @@ fn answer(
             let ask = serde_json::from_slice(body).map_err(odd)?;
             serde_json::to_vec(&logs::here(&agent, &ask)?).map_err(odd)
         }
-        other => Err(format!("unknown call {other}; update the older node")),
+        other => Err(format!("unknown request type {other}; update the older node")),
     }
 }
 
@@ -157,12 +160,12 @@ fn renewal(agent: &Arc<Agent>, member: &Arc<Member>, peer: NodeId, renew: Renew)
     if !view.is_leader || renew.renewal.version != crate::lease::VERSION {
         let refused = if view.is_leader {
             format!(
-                "version {} against {}; update the older node",
+                "protocol version {} does not match version {}; update the older node",
                 renew.renewal.version,
                 crate::lease::VERSION
             )
         } else {
-            "this node does not lead".to_owned()
+            "this node is not the master".to_owned()
         };
         let grant = Grant { version: crate::lease::VERSION, term: view.term, refused, ..Grant::default() };
         return Renewed { grant, applied_index: view.applied_index, ..Renewed::default() };
@@ -189,7 +192,7 @@ fn renewal(agent: &Arc<Agent>, member: &Arc<Member>, peer: NodeId, renew: Renew)
         let mut updates = locked(&leading.updates);
         match renew.update {
             Some(told) => drop(updates.seen.insert(peer, told)),
-            // It started anew: what it said before says nothing.
+            // The node has restarted, so its previous report is stale.
             None => drop(updates.seen.remove(&peer)),
         }
         update = updates.orders.get(&peer).cloned();
@@ -222,8 +225,8 @@ fn short(text: &str) -> String {
     text.chars().take(32).collect()
 }
 
-/// What this node knows as the leader; `None` when it does not lead, or leads nobody: cut off from the majority it
-/// would not notice its successor.
+/// Returns the master's view of the cluster. Returns `None` if this node is not the master or has no quorum,
+/// since an isolated master would not notice its successor.
 pub(super) fn knowledge(agent: &Agent, member: &Member) -> Option<Knowledge> {
     let view = member.node.raft_view();
     let state = member.state();
@@ -243,7 +246,8 @@ pub(super) fn knowledge(agent: &Agent, member: &Member) -> Option<Knowledge> {
             if heard.skew_ms.abs() > SKEW_MS {
                 let seconds = heard.skew_ms / 1000;
                 warnings.push(format!(
-                    "the clock of {} is {seconds} s off; cluster time is used instead, but set it right",
+                    "the clock of {} is off by {seconds} s; cluster time is used instead, but the \
+                     clock should be corrected",
                     node.name
                 ));
             }
@@ -268,7 +272,7 @@ pub(super) fn knowledge(agent: &Agent, member: &Member) -> Option<Knowledge> {
     });
     let mut nodes: BTreeMap<NodeId, NodeKnowledge> = nodes;
     if let Some(mine) = nodes.get_mut(&member.id()) {
-        // Its own lease is its quorum's.
+        // The master's own lease derives from its quorum's acknowledgements.
         mine.lease_ms_left = (member.publish().until_boot_ms - boot_ms()).max(0);
         mine.services = locked(&agent.registry).services(boot_ms());
     }
@@ -289,7 +293,7 @@ pub(super) fn knowledge(agent: &Agent, member: &Member) -> Option<Knowledge> {
     })
 }
 
-/// Until the node agent stops.
+/// Runs the master loop until the daemon stops.
 pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
     let mut ticks = super::every(PACE);
     loop {
@@ -344,7 +348,7 @@ fn tick(agent: &Arc<Agent>, member: &Arc<Member>) {
     transfer(agent, member, &now);
 }
 
-/// Looks at a rollout that goes on, every second.
+/// Advances the current rollout, at most once per second.
 fn roll_out(agent: &Arc<Agent>, member: &Arc<Member>, now: &Now<'_>) {
     let leading = &member.leading;
     if leading.updating.load(Ordering::SeqCst) {
@@ -381,16 +385,16 @@ fn propose(
     agent.tasks.spawn(async move {
         let what = command.to_string();
         match member.node.propose_in_term(term, command).await {
-            Ok(_) => tracing::info!(term, what, "done"),
-            Err(NodeError::NoLeader) => tracing::info!(term, what, "not written: another term"),
-            Err(error) => tracing::warn!(term, what, %error, "not done"),
+            Ok(_) => tracing::info!(term, what, "proposal committed"),
+            Err(NodeError::NoLeader) => tracing::info!(term, what, "proposal dropped: the term changed"),
+            Err(error) => tracing::warn!(term, what, %error, "proposal failed"),
         }
         flag(&member.leading).store(false, Ordering::SeqCst);
         member.leading.tick_now.notify_one();
     });
 }
 
-/// The next line of the failover timeline that got more complete, if any.
+/// Returns the next failover record for which a new timeline value is available, if any.
 fn timeline(member: &Member, now: &Now<'_>) -> Option<Failover> {
     let leading = &member.leading;
     let (cluster_now, stored) = leading.with(member.id(), |leader| {
@@ -423,8 +427,8 @@ fn timeline(member: &Member, now: &Now<'_>) -> Option<Failover> {
     None
 }
 
-/// A leader gives its leadership away when it drains and owns nothing any more, or when its servers neither work nor
-/// release their shards.
+/// Transfers leadership if this node is draining and owns no more shards, if its services neither work nor
+/// release their shards, or if it must restart for a profile change.
 fn transfer(agent: &Agent, member: &Arc<Member>, now: &Now<'_>) {
     let me = member.id();
     let drains = now.state.nodes.get(&me).is_some_and(|node| node.draining);
@@ -444,9 +448,9 @@ fn transfer(agent: &Agent, member: &Arc<Member>, now: &Now<'_>) {
         match member.node.transfer_leader(to).await {
             Ok(()) => tracing::info!(
                 to,
-                "this node drains, cannot work or has to start anew: leadership given away"
+                "transferred leadership because this node is draining, unhealthy or about to restart"
             ),
-            Err(error) => tracing::info!(to, %error, "leadership not given away yet"),
+            Err(error) => tracing::info!(to, %error, "leadership transfer has not succeeded yet"),
         }
     });
 }

@@ -1,6 +1,7 @@
-//! What the processes of a node log, when an operator wants more or less of it for a while.
+//! Temporary overrides of the log level of this node's processes.
 //!
-//! Kept in memory: a node agent that is started again logs as usual, and so do its servers.
+//! Overrides are held in memory only, so restarting the daemon resets the log level of the daemon and its
+//! services.
 
 use super::messages::{LOG, LogAsk, LogLevel, LogLevels};
 use super::sock::No;
@@ -12,21 +13,21 @@ use elpis_node_api::log::{self, LONGEST_S, LogOrder};
 use hyper::StatusCode;
 use std::collections::BTreeMap;
 
-/// Name of the node agent among the roles.
+/// Name that selects the node daemon where a role name is expected.
 const AGENT: &str = "node";
-/// Directives that end an order.
+/// Directive that removes an override.
 const DEFAULT: &str = "default";
-/// A debug level that nobody ends must not fill the disk.
+/// Default duration of an override in seconds, so that a forgotten debug level does not fill the disk.
 const USUAL_S: u64 = 15 * 60;
 
-/// Orders that stand, by process; `None` = the node agent.
+/// Active overrides by process. The key `None` is the node daemon.
 #[derive(Debug, Default)]
 pub(super) struct Logs {
     orders: BTreeMap<Option<Role>, LogOrder>,
 }
 
 impl Logs {
-    /// What a process is told, if anything.
+    /// Returns the unexpired override for a process, if any.
     pub(super) fn of(&self, role: Option<Role>) -> Option<LogOrder> {
         self.orders.get(&role).filter(|order| order.ms_left() > 0).cloned()
     }
@@ -57,7 +58,7 @@ fn name(role: Option<Role>) -> &'static str {
     role.map_or(AGENT, Role::as_str)
 }
 
-/// The processes that an order means.
+/// Returns the processes that `role` selects, or all processes if it is `None`.
 fn meant(agent: &Agent, role: Option<&str>) -> Result<Vec<Option<Role>>, String> {
     let all = || std::iter::once(None).chain(agent.config.roles.iter().copied().map(Some));
     let Some(wanted) = role else { return Ok(all().collect()) };
@@ -66,15 +67,15 @@ fn meant(agent: &Agent, role: Option<&str>) -> Result<Vec<Option<Role>>, String>
         None => {
             let wanted: String = wanted.chars().take(64).collect();
             let known: Vec<&str> = all().map(name).collect();
-            Err(format!("no {wanted} runs on this node; it has {}", known.join(", ")))
+            Err(format!("{wanted} does not run on this node; choose one of {}", known.join(", ")))
         }
     }
 }
 
-/// Carries out an order to this node, or only says how its logs stand.
+/// Applies a request to this node and returns the log levels. A request without directives changes nothing.
 ///
 /// # Errors
-/// In words, when the order makes no sense.
+/// If the role, the directives or the duration is invalid.
 pub(super) fn here(agent: &Agent, ask: &LogAsk) -> Result<LogLevels, String> {
     let roles = meant(agent, ask.role.as_deref())?;
     if let Some(directives) = &ask.directives {
@@ -85,7 +86,7 @@ pub(super) fn here(agent: &Agent, ask: &LogAsk) -> Result<LogLevels, String> {
         for role in &roles {
             let text = match &order {
                 Some(order) => format!("{} for {} s", order.directives, order.ms_left().div_ceil(1000)),
-                None => "as started".to_owned(),
+                None => "reset to the startup level".to_owned(),
             };
             agent.note(*role, LOG, &text);
         }
@@ -94,11 +95,12 @@ pub(super) fn here(agent: &Agent, ask: &LogAsk) -> Result<LogLevels, String> {
     Ok(LogLevels { node, levels: locked(&agent.logs).levels(&roles) })
 }
 
-/// `None` = back to the start.
+/// Validates the directives and duration and builds an override. Returns `None` for a reset to the startup
+/// level.
 fn order_of(directives: &str, for_s: Option<u64>) -> Result<Option<LogOrder>, String> {
     let for_s = for_s.unwrap_or(USUAL_S);
     if !(1..=LONGEST_S).contains(&for_s) {
-        return Err(format!("a log level stands for 1 s to {} h, not for {for_s} s", LONGEST_S / 3600));
+        return Err(format!("the duration of a log level must be between 1 s and {} h, but {for_s} s was given", LONGEST_S / 3600));
     }
     if directives == DEFAULT {
         return Ok(None);
@@ -108,7 +110,7 @@ fn order_of(directives: &str, for_s: Option<u64>) -> Result<Option<LogOrder>, St
     Ok(Some(LogOrder { directives: directives.to_owned(), until_boot_ms }))
 }
 
-/// Carries out an order here or on the node that it names.
+/// Applies a request locally, or forwards it to the node that it names.
 pub(super) async fn order(agent: &Agent, mut ask: LogAsk) -> Result<LogLevels, No> {
     let wanted = ask.node.take().filter(|node| *node != agent.config.raft.name);
     let Some(wanted) = wanted else { return here(agent, &ask).map_err(No::bad) };
@@ -118,7 +120,7 @@ pub(super) async fn order(agent: &Agent, mut ask: LogAsk) -> Result<LogLevels, N
     let member = agent.member().ok_or_else(No::no_cluster)?;
     let Some(node) = bootstrap::find(&member.state(), &wanted) else {
         let name: String = wanted.chars().take(64).collect();
-        let why = format!("there is no node {name}; list the nodes with `elpis cluster status`");
+        let why = format!("node {name} does not exist; list the nodes with `elpis cluster status`");
         return Err(No(StatusCode::NOT_FOUND, why));
     };
     if node == member.id() {
@@ -127,7 +129,7 @@ pub(super) async fn order(agent: &Agent, mut ask: LogAsk) -> Result<LogLevels, N
     let body = serde_json::to_vec(&ask).map_err(|error| No::bad(error.to_string()))?;
     let answer = member.node.call(node, LOG, body).await?;
     serde_json::from_slice(&answer).map_err(|error| {
-        No(StatusCode::BAD_GATEWAY, format!("the answer of {wanted} cannot be read: {error}"))
+        No(StatusCode::BAD_GATEWAY, format!("cannot parse the response from {wanted}: {error}"))
     })
 }
 
@@ -154,7 +156,7 @@ mod tests {
     fn nonsense_is_refused() {
         assert_eq!(order_of(DEFAULT, None), Ok(None));
         assert!(order_of("debug", Some(0)).is_err() && order_of("debug", Some(u64::MAX)).is_err());
-        assert!(order_of("noisy", None).unwrap_err().contains("no log directive"));
+        assert!(order_of("noisy", None).unwrap_err().contains("not a valid log directive"));
         let usual = order_of("debug", None).unwrap().unwrap();
         assert!(usual.ms_left() > 14 * 60 * 1000);
     }

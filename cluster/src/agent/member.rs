@@ -1,4 +1,4 @@
-//! What a node agent has once its node belongs to a cluster.
+//! Daemon state that exists only while the node is part of a cluster.
 
 use super::{AgentConfig, accounts, locked};
 use crate::database::Seen;
@@ -17,50 +17,50 @@ use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, Semaphore, watch};
 
-/// A difference of cluster time below this is the network's, not a clock's.
+/// Changes of the cluster time offset up to this size are attributed to network jitter and ignored.
 const CLOCK_SLACK_MS: i64 = 25;
-/// A lease that is longer by less is not told: about the pace of renewals.
+/// Minimum lease extension that is published to services; slightly less than the renewal interval.
 const LONGER_MS: i64 = 150;
 
-/// Raft, this node's lease, and what is made from both for the servers.
+/// The Raft node, this node's lease, and the data derived from both for the services.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) node: RaftNode,
-    /// Uuid of the cluster, and its generation.
+    /// UUID of the cluster.
     pub(super) cluster: String,
     pub(super) generation: u64,
     holder: Mutex<Holder>,
-    /// Cluster time = `CLOCK_BOOTTIME` + this; `None` before the first answer of a leader.
+    /// Cluster time minus `CLOCK_BOOTTIME`; `None` until the first response from a master.
     offset_ms: Mutex<Option<i64>>,
-    /// The lease as the servers hear of it.
+    /// The lease as published to the services.
     pub(super) lease: watch::Sender<Lease>,
-    /// Index that must be applied here before a lease counts; `None` until a leader has named it.
+    /// Raft index that this node must apply before its lease is valid; `None` until a master has provided it.
     caught_up_at: Mutex<Option<u64>>,
-    /// What all programs of the cluster can read, as its leader says.
+    /// Compatibility level of the cluster, as reported by the master.
     level: AtomicU16,
-    /// Something is there that the leader should hear at once.
+    /// Triggers an immediate renewal when there is something to report to the master.
     pub(super) renew_now: Notify,
-    /// The lease may have changed.
+    /// Signals that the lease may have changed.
     pub(super) republish: Notify,
     maps: Mutex<BTreeMap<Role, (u64, Bytes)>>,
     pub(super) key: Option<ClusterKey>,
-    /// Address at which the servers of this node reach the database that the nodes run.
+    /// URL at which this node's services reach the managed database.
     pub(super) gate_url: String,
-    /// Why database accounts are not made, while this node leads; empty = they are.
+    /// The latest account provisioning error while this node is master; empty if there is none.
     pub(super) accounts_error: Mutex<String>,
-    /// Where the copies of the database stood when the master heard of each last.
+    /// Last replication position of each node, as reported to the master.
     positions: Mutex<BTreeMap<NodeId, Seen>>,
-    /// Term of the last renewal.
+    /// Raft term of the latest renewal.
     renewed_in: AtomicU64,
-    /// When this began.
+    /// When this state was created (`CLOCK_BOOTTIME`).
     pub(super) began_boot_ms: i64,
-    /// Who answers, while there is no master.
+    /// The latest poll of the other nodes, while there is no master.
     pub(super) look: Mutex<Option<super::majority::Look>>,
-    /// Held while the cluster is told of a node's address.
+    /// Held while a node's address change is being proposed.
     pub(super) moving: Arc<Semaphore>,
     pub(super) desk: Both<super::database::Desk>,
     pub(super) leading: super::lead::Leading,
-    /// What its `node.json` says of the profile.
+    /// The timing profile persisted in `node.json`.
     kept: Mutex<Option<Kept>>,
 }
 
@@ -94,12 +94,13 @@ impl Member {
         }
     }
 
-    /// Since its start it has applied what the leader had when it first answered.
+    /// Returns whether this node has applied everything that the master had applied when it first granted
+    /// this daemon a lease.
     pub(super) fn is_current(&self, view: &RaftView) -> bool {
         view.is_leader || locked(&self.caught_up_at).is_some_and(|at| view.applied_index >= at)
     }
 
-    /// What is kept of the profile.
+    /// Returns the persisted timing profile.
     pub(super) fn kept(&self) -> Option<Kept> {
         *locked(&self.kept)
     }
@@ -109,13 +110,14 @@ impl Member {
         self.renew_now.notify_one();
     }
 
-    /// With which profile this node runs, and what it has kept.
+    /// Returns the profile that this node runs with, and the number of the last profile change that it
+    /// persisted.
     pub(super) fn shown(&self) -> Shown {
         let step = self.kept().map_or(0, |kept| kept.step);
         Shown { patience: self.node.patience(), step }
     }
 
-    /// A copy stood there; what was seen later counts.
+    /// Records a node's replication position, unless a newer one is already known.
     pub(super) fn seen(&self, node: NodeId, seen: Seen) {
         let mut positions = locked(&self.positions);
         if positions.get(&node).is_none_or(|before| before.at_ms <= seen.at_ms) {
@@ -123,7 +125,7 @@ impl Member {
         }
     }
 
-    /// Where the members' copies stood.
+    /// Returns the last known replication position of each node.
     pub(super) fn positions(&self, state: &ClusterState) -> BTreeMap<NodeId, Seen> {
         let mut positions = locked(&self.positions);
         positions.retain(|node, _| state.nodes.contains_key(node));
@@ -134,12 +136,12 @@ impl Member {
         self.node.id()
     }
 
-    /// The replicated state now.
+    /// Returns the current replicated state.
     pub(super) fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.node.state().borrow())
     }
 
-    /// Cluster time in Unix milliseconds; before a leader has told it, this node's own clock.
+    /// Returns cluster time in Unix milliseconds, or the local time until a master has provided cluster time.
     pub(super) fn cluster_now_ms(&self) -> i64 {
         match *locked(&self.offset_ms) {
             Some(offset) => boot_ms().saturating_add(offset),
@@ -147,43 +149,44 @@ impl Member {
         }
     }
 
-    /// Cluster time minus `CLOCK_BOOTTIME`, once a leader has told it.
+    /// Returns cluster time minus `CLOCK_BOOTTIME`, once a master has provided it.
     pub(super) fn offset_ms(&self) -> Option<i64> {
         *locked(&self.offset_ms)
     }
 
-    /// When the leader was last heard to grant (`CLOCK_BOOTTIME`).
+    /// Returns the time of the last grant from the master (`CLOCK_BOOTTIME`).
     pub(super) fn heard_boot_ms(&self) -> Option<i64> {
         locked(&self.holder).heard_boot_ms()
     }
 
-    /// Planned moves away from this node, as (shard, epoch).
+    /// Returns the planned moves away from this node, as (shard, epoch).
     pub(super) fn moves_from_here(&self) -> Vec<(u16, u64)> {
         let me = self.id();
         self.state().moves().filter(|one| one.from == me).map(|one| (one.shard, one.epoch)).collect()
     }
 
-    /// Whether this is the first renewal of a term: its leader has heard nothing of this node yet.
+    /// Records `term` and returns whether this is its first renewal, in which case the master has no data
+    /// from this node yet.
     pub(super) fn is_new_term(&self, term: u64) -> bool {
         self.renewed_in.swap(term, Ordering::SeqCst) != term
     }
 
-    /// Takes the answer to a renewal that was sent at `sent` (`CLOCK_BOOTTIME`).
+    /// Processes the response to a renewal that was sent at `sent` (`CLOCK_BOOTTIME`).
     pub(super) fn answered(&self, sent: i64, grant: &Grant, leader_applied: u64) {
         let view = self.node.raft_view();
         if grant.term < view.term {
             return;
         }
         if grant.cluster_now_ms > 0 {
-            // The answer was made somewhere between sending and now.
+            // Assume that the response was created halfway between sending and now.
             let offset = grant.cluster_now_ms.saturating_sub(sent + (boot_ms() - sent) / 2);
             let mut held = locked(&self.offset_ms);
             if held.is_none_or(|held| (held - offset).abs() > CLOCK_SLACK_MS) {
                 *held = Some(offset);
             }
         }
-        // A node agent that was restarted may lag behind moves that its servers had acknowledged before: it must not
-        // tell a fresh server that it owns what it gave away.
+        // A restarted daemon may not yet have applied moves that its services had already acknowledged. It
+        // must catch up first, or it could tell a new service that it owns shards that it has released.
         if grant.lease_ms > 0 {
             locked(&self.caught_up_at).get_or_insert(leader_applied);
         }
@@ -194,7 +197,7 @@ impl Member {
         self.republish.notify_one();
     }
 
-    /// The lease now; tells the watch streams when it changed.
+    /// Computes the current lease, and publishes it to the watch streams if it changed.
     pub(super) fn publish(&self) -> Lease {
         let view = self.node.raft_view();
         let state = self.state();
@@ -207,7 +210,7 @@ impl Member {
             holder.lease(&view, session)
         };
         let offset_ms = self.offset_ms();
-        // Nor does anything run before the time is known.
+        // The lease is invalid until this node has caught up and knows cluster time.
         if !self.is_current(&view) || offset_ms.is_none() {
             held.until_boot_ms = 0;
         }
@@ -229,8 +232,8 @@ impl Member {
         lease
     }
 
-    /// The map as JSON for the servers of this role, and its revision; made once a revision. Each sees its own database
-    /// account only, the Tentacle server none.
+    /// Returns the map's revision and its JSON for services of this role, cached per revision. Each role sees
+    /// only its own database account; the Tentacle server sees none.
     pub(super) fn map(&self, role: Role) -> (u64, Bytes) {
         let state = self.state();
         let mut maps = locked(&self.maps);
@@ -244,7 +247,7 @@ impl Member {
             accounts::give(database, &state, self, role);
         }
         if let (Some(history), Some(key), Role::Console) = (&mut map.history, &self.key, role) {
-            // It writes them into the main database, where the workers find them.
+            // The console stores these credentials in the main database, where the workers read them.
             super::database::HISTORY.clone_into(&mut history.user);
             history.password = key.history_password();
         }
@@ -253,7 +256,7 @@ impl Member {
         (state.revision, made)
     }
 
-    /// A line of the watch stream.
+    /// Encodes one line of the watch stream.
     pub(super) fn line(
         lease: Lease,
         map: Option<&[u8]>,
@@ -276,8 +279,8 @@ impl Member {
     }
 }
 
-/// PURE: whether servers are told. A master that needs nobody's consent has a longer lease at every look: a shorter one
-/// that they know of does no harm.
+/// Returns whether a lease differs enough to be published. On a master that is its own quorum, the lease
+/// grows on every check. Skipping small extensions is safe, because services then only see a shorter lease.
 fn is_news(told: &Lease, lease: &Lease) -> bool {
     let longer_ms = lease.until_boot_ms - told.until_boot_ms;
     let same = Lease { until_boot_ms: told.until_boot_ms, ..*lease } == *told;

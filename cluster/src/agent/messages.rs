@@ -1,6 +1,11 @@
-//! What node agents tell each other over [`RaftNode::call`](crate::raft_node::RaftNode::call), as JSON: kind `renew`
-//! ([`Renew`] → [`Renewed`]), kind `status` ([`Ask`] → [`Knowledge`]), kind `log` ([`LogAsk`] → [`LogLevels`]),
-//! kind `alive` ([`Ask`] → [`Alive`]), kind `image` ([`ImageAsk`] → bytes), kind `moved` ([`Moved`] → nothing).
+//! JSON messages that node daemons exchange through [`RaftNode::call`](crate::raft_node::RaftNode::call):
+//!
+//! - `renew`: [`RenewRequest`] → [`RenewResponse`]
+//! - `status`: [`StatusRequest`] → [`MasterInfo`]
+//! - `log`: [`LogRequest`] → [`LogLevels`]
+//! - `alive`: [`StatusRequest`] → [`AliveResponse`]
+//! - `image`: [`ImageChunkRequest`] → bytes
+//! - `moved`: [`AddressUpdate`] → empty response
 
 use crate::database::{Applied, Disks, Order, Report, Seen, Wait};
 use crate::duties::Duties;
@@ -12,59 +17,59 @@ use elpis_node_api::{NodeId, ServiceHealth};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Version of these messages. Fields are only added, with defaults.
+/// Version of these messages. Fields may only be added, and must have defaults.
 pub const VERSION: u16 = 1;
-/// Kind of the call that renews a lease.
+/// Call type that renews a lease.
 pub const RENEW: &str = "renew";
-/// Kind of the call that asks the leader what it knows of the nodes.
+/// Call type that requests the master's view of the nodes.
 pub const STATUS: &str = "status";
 
-/// Kind of the call by which the master asks for a renewal at once: it has a new order.
+/// Call type with which the master requests an immediate renewal, because it has a new command for the node.
 pub const POKE: &str = "poke";
-/// Kind of the call that orders or asks what a node logs.
+/// Call type that sets or queries a node's log levels.
 pub const LOG: &str = "log";
 
-/// Kind of the call that asks for a part of an image.
+/// Call type that requests a chunk of an update image.
 pub const IMAGE: &str = "image";
 
-/// Kind of the call by which a node tells any other where it is now.
+/// Call type with which a node reports its new addresses to another node.
 pub const MOVED: &str = "moved";
 
-/// Kind of the call that asks any node, without a master, how it stands.
+/// Call type that polls a node's state while there is no master.
 pub const ALIVE: &str = "alive";
 
-/// Most acknowledgements of releases in one renewal; the rest goes with the next.
+/// Maximum number of shard release acknowledgements per renewal. The remainder is sent with the next one.
 pub const MAX_RELEASED: usize = 4096;
-/// Most loads in one renewal.
+/// Maximum number of shard load values per renewal.
 pub const MAX_LOADS: usize = 512;
-/// Largest renewal that is read.
+/// Maximum size of a renewal request, in bytes.
 pub const MAX_RENEWAL: usize = 256 * 1024;
 
-/// A renewal and what only the status shows.
+/// A lease renewal, with the node's status reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Renew {
     pub renewal: Renewal,
     /// State of the node's services by role: `up`, `starting`, `hung` or `down`.
     #[serde(default)]
     pub services: BTreeMap<String, String>,
-    /// Health and metrics of those that have a process.
+    /// Health and metrics of the services that have a running process.
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
-    /// Of the node's database server, where the nodes run the database.
+    /// Report on the node's database server, if the database is managed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<GroupReport>,
-    /// The same of its history database.
+    /// Report on the node's history database server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<GroupReport>,
-    /// Its versions, where the cluster updates it.
+    /// Version report, if the cluster updates this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<update::Seen>,
-    /// What the machine leaves.
+    /// Timing measurements of the machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub margins: Option<Margins>,
 }
 
-/// What the supervisor of a node's database server tells.
+/// Report from the supervisor of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupReport {
     pub report: Report,
@@ -72,94 +77,94 @@ pub struct GroupReport {
     pub disks: Disks,
 }
 
-/// A node's copy as the master knows it.
+/// The master's view of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupKnowledge {
     pub report: Report,
     pub disks: Disks,
-    /// Age of the oldest transaction that it has not applied; `None` = not known.
+    /// Age of the oldest transaction that the server has not applied; `None` if unknown.
     pub lag_ms: Option<u64>,
 }
 
-/// What it is to bring about.
+/// The master's command for a database supervisor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupOrder {
     pub round: u64,
     pub order: Order,
-    /// How far the members have applied; `None` = the master is older than this field.
+    /// Positions that the members have applied; `None` if the master's version predates this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<Applied>,
 }
 
-/// Answer to [`Renew`].
+/// Response to [`RenewRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Renewed {
     pub grant: Grant,
-    /// Last entry applied at the leader: a node agent that has just started must have applied it, too, before it acts.
+    /// Last Raft index that the master has applied. A newly started daemon must reach it before acting.
     pub applied_index: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<GroupOrder>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<GroupOrder>,
-    /// Where the copies of the database stood when the master heard of each last: every node remembers it.
+    /// Last replication position of each node, as reported to the master. Every node retains a copy.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub positions: BTreeMap<NodeId, Seen>,
-    /// What it is to do with an image.
+    /// The update step that the node must perform.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<update::Order>,
-    /// It is this node's turn to start anew, for another profile.
+    /// Whether it is this node's turn to restart for a profile change.
     #[serde(default)]
     pub anew: bool,
 }
 
-/// Order to a node's log, or without directives the question how it stands. Also the body of `POST /v1/log`.
+/// Request to set a node's log levels or, without directives, to query them. Also the body of `POST /v1/log`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogAsk {
-    /// Name or id of the node; `None` = the one that is asked.
+    /// Name or ID of the node; `None` selects the node that receives the request.
     pub node: Option<String>,
-    /// A role, or `node` for the node agent; `None` = all of the node.
+    /// A role, or `node` for the node daemon; `None` selects all of the node's processes.
     pub role: Option<String>,
-    /// `None` = nothing is ordered; `default` = back to what the process was started with.
+    /// Log directives. `None` only queries the levels; `default` restores the startup level.
     pub directives: Option<String>,
-    /// Seconds after which the process returns to what it was started with.
+    /// Seconds after which the process reverts to its startup level.
     pub for_s: Option<u64>,
 }
 
-/// Answer to [`LogAsk`]: the processes of the node, and what each is told to log.
+/// Response to [`LogRequest`]: the log level of each selected process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLevels {
     pub node: String,
     pub levels: Vec<LogLevel>,
 }
 
-/// What a process is told to log.
+/// The log level of one process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLevel {
-    /// A role, or `node`.
+    /// A role, or `node` for the node daemon.
     pub role: String,
-    /// `default` = what it was started with.
+    /// Log directives; `default` means the startup level.
     pub directives: String,
     pub ms_left: u64,
 }
 
-/// Question for a part of an image.
+/// Request for a chunk of an update image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImageAsk {
     pub sha256: String,
-    /// Where it begins, in bytes.
+    /// Offset of the chunk, in bytes.
     pub at: u64,
 }
 
-/// Question for [`Knowledge`].
+/// Request for [`MasterInfo`] or an [`AliveResponse`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
     pub version: u16,
 }
 
-/// Where a node is now, `host:port` each; empty = as before.
+/// A node's current addresses, each as `host:port`. An empty address is left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Moved {
@@ -170,73 +175,73 @@ pub struct Moved {
     pub gate_address: String,
 }
 
-/// What a node says while nobody leads.
+/// A node's response to a poll while there is no master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Alive {
     pub version: u16,
-    /// The master that it hears, if it hears one.
+    /// The master that the node is in contact with, if any.
     pub master: Option<NodeId>,
-    /// The last transaction in its copy of the database; `None` = its server does not run, or it has no copy.
+    /// Last transaction in the node's database; `None` if its server is not running or it has no database.
     pub position: Option<u64>,
-    /// It has no copy, or one that is no good.
+    /// Whether the node's database is missing or unusable.
     pub broken: bool,
 }
 
-/// What the leader knows that is not in the replicated state.
+/// The master's view of the cluster, beyond what the replicated state contains.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Knowledge {
     pub version: u16,
     pub term: u64,
     pub leader: NodeId,
-    /// Of the replicated state that it belongs to.
+    /// Revision of the replicated state that this view is based on.
     #[serde(default)]
     pub revision: u64,
     pub cluster_now_ms: i64,
     pub nodes: BTreeMap<NodeId, NodeKnowledge>,
-    /// Things an operator should know.
+    /// Warnings for operators.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// What the supervisors of the database servers told, where the nodes run the database.
+    /// Reports from the database supervisors, if the database is managed.
     #[serde(default)]
     pub database: BTreeMap<NodeId, GroupKnowledge>,
-    /// The same of the history database.
+    /// Reports from the history database supervisors.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub history: BTreeMap<NodeId, GroupKnowledge>,
-    /// Where the copies stood when each was heard of last.
+    /// Last reported replication position of each node.
     #[serde(default)]
     pub positions: BTreeMap<NodeId, Seen>,
-    /// The group has no primary and waits for somebody.
+    /// Set if the database group has no primary and is waiting for missing nodes.
     #[serde(default)]
     pub wait: Option<Wait>,
-    /// Why database accounts are not made; empty = they are.
+    /// The latest account provisioning error; empty if there is none.
     #[serde(default)]
     pub accounts_error: String,
-    /// Versions of the nodes that the cluster updates.
+    /// Version reports of the nodes that the cluster updates.
     #[serde(default)]
     pub updates: BTreeMap<NodeId, update::Seen>,
 }
 
-/// A node as the leader sees it.
+/// The master's view of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeKnowledge {
-    /// What it has left of its lease at most, by the leader's reckoning; 0 = none.
+    /// Upper bound of the node's remaining lease time, as computed by the master; 0 if it has no lease.
     pub lease_ms_left: i64,
     pub services: BTreeMap<String, String>,
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
-    /// Why it cannot own shards; empty = nothing is wrong.
+    /// Reason why the node cannot own shards; empty if it is healthy.
     #[serde(default)]
     pub unfit: String,
-    /// Its wall clock minus cluster time.
+    /// The node's wall clock minus cluster time.
     #[serde(default)]
     pub skew_ms: i64,
-    /// With which profile it runs, and what its machine leaves.
+    /// The timing profile that the node runs with.
     #[serde(default)]
     pub shown: Option<Shown>,
     #[serde(default)]
     pub margins: Option<Margins>,
-    /// What it can do; `None` = its program is too old to say, or it was not heard yet.
+    /// The node's capabilities; `None` if its version is too old to report them, or it has not reported yet.
     #[serde(default)]
     pub duties: Option<Duties>,
 }

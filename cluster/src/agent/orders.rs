@@ -1,4 +1,4 @@
-//! What an operator orders of a cluster that stands.
+//! Administrative actions on a running cluster.
 
 use super::member::Member;
 use super::sock::No;
@@ -10,21 +10,21 @@ use elpis_node_api::{NodeId, Role};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-/// Where the database is.
+/// URL and admin credentials of an external database.
 #[derive(Deserialize)]
 pub(super) struct Endpoint {
     url: String,
     user: String,
     password: String,
-    /// False while its schema is not there yet; servers wait for it.
+    /// False until the schema exists. Services wait until it is true.
     #[serde(default = "yes")]
     ready: bool,
 }
 
-/// A database that the nodes run.
+/// Options for a managed database, which runs on the nodes.
 #[derive(Default, Deserialize)]
 pub(super) struct Managed {
-    /// Of the administration account; without: a random one that nobody needs to know.
+    /// Password of the admin account. A random one is generated if it is omitted.
     #[serde(default)]
     password: Option<String>,
 }
@@ -34,7 +34,7 @@ fn yes() -> bool {
 }
 
 impl Endpoint {
-    /// Names it to the cluster; the password goes sealed.
+    /// Builds the Raft command that sets this database, with the password encrypted.
     fn command(self, member: &Member) -> Result<Command, No> {
         let failed = |why| No(StatusCode::INTERNAL_SERVER_ERROR, why);
         let password = accounts::seal(member, &self.password).map_err(failed)?;
@@ -48,26 +48,27 @@ impl Endpoint {
     }
 }
 
-/// `POST /v1/node/…`.
+/// Body of `POST /v1/node/…`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Target {
-    /// Name or id.
+    /// Name or ID of the node.
     node: String,
 }
 
-/// `POST /v1/cluster/address`.
+/// Body of `POST /v1/cluster/address`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Address {
-    /// As `10.0.0.50`.
+    /// The virtual IP, such as `10.0.0.50`.
     address: String,
-    /// False: it goes.
+    /// True adds the virtual IP; false removes it.
     keep: bool,
 }
 
-/// A virtual address comes or goes.
+/// Adds or removes a virtual IP.
 pub(super) async fn address(agent: &Agent, member: &Member, order: Address) -> Result<(), No> {
     if order.keep && !agent.config.roles.contains(&Role::AddressKeeper) {
-        let why = "no address-keeper runs on this node: start its node agent with --virtual-addresses, and `elpis address-keeper`";
+        let why = "the VIP manager is not enabled on this node; start the node daemon with --virtual-addresses \
+         and run `elpis address-keeper`";
         return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     let command = Command::Address { address: order.address, keep: order.keep };
@@ -77,22 +78,22 @@ pub(super) async fn address(agent: &Agent, member: &Member, order: Address) -> R
     Ok(())
 }
 
-/// Answer of `POST /v1/cluster/add-node`.
+/// Response to `POST /v1/cluster/add-node`.
 #[derive(Serialize)]
 pub(super) struct Words {
     words: String,
-    /// Cluster time, Unix milliseconds.
+    /// Expiry of the join code in cluster time, Unix milliseconds.
     expires_ms: i64,
     address: String,
 }
 
-/// Opens a join code.
+/// Creates a join code.
 pub(super) async fn add_node(member: &Member) -> Result<Words, No> {
     let open = bootstrap::add_node(&member.node).await?;
     Ok(Words { words: open.words, expires_ms: open.expires_ms, address: open.address })
 }
 
-/// Opens a join code for the place of a dead node.
+/// Creates a join code for a machine that replaces a dead node.
 pub(super) async fn replace(member: &Member, target: Target) -> Result<Words, No> {
     let state = member.state();
     let Some(node) = bootstrap::find(&state, &target.node) else { return Err(unknown(&target.node)) };
@@ -104,16 +105,16 @@ pub(super) async fn replace(member: &Member, target: Target) -> Result<Words, No
     Ok(Words { words: open.words, expires_ms: open.expires_ms, address: open.address })
 }
 
-/// Whether a database outside of the nodes may be named.
+/// Fails if the cluster has a managed database, which rules out an external one.
 pub(super) fn may_name(member: &Member) -> Result<(), No> {
     if member.state().group.is_none() {
         return Ok(());
     }
-    let why = "the nodes of this cluster run the database themselves; it cannot be elsewhere too";
+    let why = "this cluster has a managed database and cannot also use an external one";
     Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()))
 }
 
-/// Goes into the database as its administration account would: a wrong address would stop the whole cluster.
+/// Tests the admin login to the database, because a wrong URL would stop the whole cluster.
 pub(super) async fn try_database(agent: &Agent, endpoint: &Endpoint) -> Result<(), No> {
     if !endpoint.ready {
         return Ok(());
@@ -123,31 +124,33 @@ pub(super) async fn try_database(agent: &Agent, endpoint: &Endpoint) -> Result<(
     tried.map_err(|why| No(StatusCode::UNPROCESSABLE_ENTITY, format!("{why}; nothing was changed")))
 }
 
-/// Whether this node can make the first copy of a database that the nodes run.
+/// Fails unless this node can initialize a managed database.
 pub(super) fn may_manage(agent: &Agent, names_another: bool) -> Result<(), No> {
     if names_another {
-        return Err(No::bad("either the nodes run the database, or it has an address; not both"));
+        return Err(No::bad("specify either a managed database or a database URL, not both"));
     }
     if agent.config.database.is_none() {
-        let why = "this node keeps no copy of a database: start its node agent with --gate-address, or name a database";
+        let why = "this node cannot run a managed database; start the node daemon with --gate-address, or \
+         specify an external database";
         return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     Ok(())
 }
 
-/// From now on the nodes run the database; this one makes the first copy.
+/// Enables the managed database, with this node as its first primary.
 pub(super) async fn managed(member: &Member, managed: Managed) -> Result<(), No> {
     let failed = |why: String| No(StatusCode::INTERNAL_SERVER_ERROR, why);
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
     let password = match managed.password {
         Some(password) if password.len() < 16 || !password.chars().all(plain) => {
             return Err(No::bad(
-                "the password needs 16 letters, digits or dashes at least, and nothing else",
+                "the password must be at least 16 characters long and contain only letters, digits and \
+                 dashes",
             ));
         }
         Some(password) => password,
         None => {
-            crate::key::random_password().ok_or_else(|| failed("the system has no randomness".to_owned()))?
+            crate::key::random_password().ok_or_else(|| failed("the system's random number generator is unavailable".to_owned()))?
         }
     };
     let password = accounts::seal(member, &password).map_err(failed)?;
@@ -160,24 +163,24 @@ pub(super) async fn managed(member: &Member, managed: Managed) -> Result<(), No>
     };
     let formed = Command::Database(Entry::Formed { primary: member.id() });
     member.node.propose(Command::Batch(vec![named, formed])).await?;
-    audit::record(member, "the nodes run the database").await;
+    audit::record(member, "managed database enabled").await;
     Ok(())
 }
 
-/// Names the database; [`try_database`] comes first.
+/// Sets the external database. Call [`test_database`] first.
 pub(super) async fn set_database(member: &Member, endpoint: Endpoint) -> Result<(), No> {
     member.node.propose(endpoint.command(member)?).await?;
     audit::record(member, "database set").await;
     Ok(())
 }
 
-/// Drains a node, takes that back, or takes the node out.
+/// Drains, undrains or removes a node.
 pub(super) async fn node(agent: &Agent, member: &Member, order: &str, target: Target) -> Result<(), No> {
     let Some(node) = bootstrap::find(&member.state(), &target.node) else {
         return Err(unknown(&target.node));
     };
     if order == "remove" && member.state().group.as_ref().is_some_and(|group| group.primary == node) {
-        let why = "this node is the database's primary: move that first with `elpis database switchover`";
+        let why = "this node is the database primary; move the primary first with `elpis database switchover`";
         return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     match order {
@@ -192,45 +195,46 @@ pub(super) async fn node(agent: &Agent, member: &Member, order: &str, target: Ta
     Ok(())
 }
 
-/// A drained node leads the database no more, where another one holds every commit.
+/// Moves the database primary off a drained node, provided that another node has every commit.
 async fn give_database_away(agent: &Agent, member: &Member, node: NodeId) {
     let state = member.state();
     let Some(group) = state.group.as_ref().filter(|group| group.primary == node) else { return };
     let takes = |id: &NodeId| state.nodes.get(id).filter(|node| node.live() && !node.draining);
     let done = match group.heirs().iter().find_map(takes) {
         Some(heir) => switchover(agent, member, Target { node: heir.name.clone() }).await,
-        None => Err(No::bad("no other node holds every commit")),
+        None => Err(No::bad("no other node has every commit")),
     };
     if let Err(No(_, why)) = done {
-        agent.note(None, "database", &format!("the primary stays on a drained node: {why}"));
+        agent.note(None, "database", &format!("the primary remains on a drained node: {why}"));
     }
 }
 
-/// Makes another node the database's primary.
+/// Makes another node the database primary.
 pub(super) async fn switchover(agent: &Agent, member: &Member, target: Target) -> Result<(), No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
     let state = member.state();
     let Some(to) = bootstrap::find(&state, &target.node) else { return Err(unknown(&target.node)) };
     let Some(group) = &state.group else {
-        return Err(no("the nodes of this cluster run no database".to_owned()));
+        return Err(no("this cluster has no managed database".to_owned()));
     };
     if group.primary == to {
-        return Err(no(format!("{} is the primary already", target.node)));
+        return Err(no(format!("{} is already the primary", target.node)));
     }
     if !group.heirs().contains(&to) {
         return Err(no(format!(
-            "{} does not hold every commit; `elpis cluster status` says who acknowledges",
+            "{} may not have every commit; `elpis cluster status` lists the semi-synchronous replicas",
             target.node
         )));
     }
     if let Some(why) = status::one_copy_of(agent, member).await {
-        return Err(no(format!("not now: {why}")));
+        return Err(no(format!("cannot switch over now: {why}")));
     }
     let known = status::ask_leader(agent, member, &member.node.raft_view()).await.unwrap_or_default();
     let room = |node| known.database.get(node).map(|known| known.report.local.room).unwrap_or_default();
     if room(&to) >= Room::Critical && room(&to) > room(&group.primary) {
         return Err(no(format!(
-            "the disk of {} is nearly full: the primary would be taken away from there again; make room there first",
+            "the disk of {} is nearly full, so the primary would move away from it again; free up \
+             space there first",
             target.node
         )));
     }
@@ -242,5 +246,5 @@ pub(super) async fn switchover(agent: &Agent, member: &Member, target: Target) -
 
 pub(super) fn unknown(node: &str) -> No {
     let name: String = node.chars().take(64).collect();
-    No(StatusCode::NOT_FOUND, format!("there is no node {name}; list the nodes with `elpis cluster status`"))
+    No(StatusCode::NOT_FOUND, format!("node {name} does not exist; list the nodes with `elpis cluster status`"))
 }

@@ -1,4 +1,4 @@
-//! Work that the node agent has done by somebody who knows what nothing here does: files, SQL, programs.
+//! Async callback that keeps file, SQL and process code out of this crate.
 
 use futures_util::future::BoxFuture;
 use std::fmt;
@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 type Work<Order, Answer> = dyn Fn(Order) -> BoxFuture<'static, Answer> + Send + Sync;
 
-/// Carries an order out. Dropped before its answer, it ends what it has begun.
+/// A cloneable async function from a request to a response. Dropping the returned future cancels the work
+/// that it started.
 pub struct Outside<Order, Answer>(Arc<Work<Order, Answer>>);
 
 impl<Order, Answer> Clone for Outside<Order, Answer> {
@@ -17,12 +18,12 @@ impl<Order, Answer> Clone for Outside<Order, Answer> {
 
 impl<Order, Answer> fmt::Debug for Outside<Order, Answer> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Outside")
+        f.write_str("AsyncCallback")
     }
 }
 
 impl<Order, Answer> Outside<Order, Answer> {
-    /// From a function.
+    /// Wraps an async function.
     pub fn new<F, Fut>(work: F) -> Self
     where
         F: Fn(Order) -> Fut + Send + Sync + 'static,

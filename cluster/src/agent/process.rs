@@ -1,4 +1,4 @@
-//! A process held by a file descriptor of the kernel's (a pidfd), so that a reused id is never taken for it.
+//! Process handle based on a pidfd, so that a reused PID is never mistaken for the original process.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often a process is looked at whose end somebody waits for.
+/// Polling interval while waiting for a process to exit.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// A process of this machine.
+/// A process on this machine.
 #[derive(Clone, Debug)]
 pub struct Process {
     pid: Pid,
-    /// Clock ticks since boot.
+    /// Start time in clock ticks since boot.
     started: u64,
-    /// Readable once it has ended.
+    /// The pidfd, which becomes readable when the process exits.
     handle: Arc<OwnedFd>,
 }
 
@@ -29,59 +29,62 @@ impl PartialEq for Process {
 impl Eq for Process {}
 
 impl Process {
-    /// The process that has this id now; `None` when there is none.
+    /// Returns the running process with this PID, or `None` if there is none.
     #[must_use]
     pub fn find(pid: u32) -> Option<Process> {
         let pid = Pid::from_raw(i32::try_from(pid).ok().filter(|pid| *pid > 0)?)?;
         let handle = Arc::new(pidfd_open(pid, PidfdFlags::empty()).ok()?);
         let process = Process { pid, started: started(pid)?, handle };
-        // While it runs its id is nobody else's: what was read is of the process that is held.
+        // A PID is not reused while its process runs. If it still runs, the start time belongs to the same
+        // process as the pidfd.
         process.runs().then_some(process)
     }
 
-    /// Its id.
+    /// Returns the PID.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid.as_raw_pid().unsigned_abs()
     }
 
-    /// Clock ticks from boot to its start: with its id, no other process has the same.
+    /// Returns the start time in clock ticks since boot. Together with the PID, it identifies the process
+    /// uniquely.
     #[must_use]
     pub fn started(&self) -> u64 {
         self.started
     }
 
-    /// Whether it still runs: a zombie does not. One system call that never waits.
+    /// Returns whether the process is still running; a zombie is not. Makes one non-blocking system call.
     #[must_use]
     pub fn runs(&self) -> bool {
         let mut ended = [PollFd::new(&self.handle, PollFlags::IN)];
-        // Only without memory it fails: then nothing has been seen to end.
+        // `poll` only fails when out of memory. Assume that the process is still running then.
         poll(&mut ended, Some(&Timespec::default())).unwrap_or(0) == 0
     }
 
-    /// Waits for its end.
+    /// Waits until the process exits.
     pub async fn ended(&self) {
         while self.runs() {
             sleep(LOOK).await;
         }
     }
 
-    /// Kills it, unless it has ended, or is this one. A stopped process dies too.
+    /// Sends SIGKILL, which also terminates a stopped process. Does nothing if the process has exited or is
+    /// the current process.
     pub fn kill(&self) {
         if self.pid() == std::process::id() || !self.runs() {
             return;
         }
         if let Err(error) = pidfd_send_signal(&self.handle, Signal::KILL) {
-            tracing::warn!(pid = self.pid(), %error, "cannot kill a server process");
+            tracing::warn!(pid = self.pid(), %error, "failed to kill a service process");
         }
     }
 }
 
-/// Start time of a process that runs.
+/// Reads the start time of a running process from `/proc`.
 fn started(pid: Pid) -> Option<u64> {
     let stat = std::fs::read(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
     let stat = String::from_utf8_lossy(&stat);
-    // The name may hold blanks and brackets; the fields begin after the last one.
+    // The process name may contain spaces and parentheses, so the fields start after the last `)`.
     stat.get(stat.rfind(')')? + 1..)?.split_ascii_whitespace().nth(19)?.parse().ok()
 }
 
@@ -98,16 +101,16 @@ mod tests {
         let waits = process.clone();
         let ended = tokio::spawn(async move { waits.ended().await });
         tokio::task::yield_now().await;
-        assert!(!ended.is_finished(), "it lives");
+        assert!(!ended.is_finished(), "the process is still running");
         process.kill();
         ended.await.unwrap();
-        // Nobody has waited for it yet: a zombie has ended.
+        // The child has not been reaped yet, but a zombie counts as exited.
         assert!(!process.runs());
         assert_eq!(Process::find(child.id()), None);
         child.wait().unwrap();
         process.kill();
         assert_eq!((Process::find(0), Process::find(u32::MAX)), (None, None));
-        // This very process is spared.
+        // The current process is never killed.
         Process::find(std::process::id()).unwrap().kill();
     }
 }

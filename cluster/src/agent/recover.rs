@@ -1,4 +1,4 @@
-//! `cluster recover`: the majority is lost for good, and this node goes on alone by an operator's order.
+//! `cluster recover`: after a permanent loss of quorum, an operator lets this node continue alone.
 
 use super::adopt::PositionLine;
 use super::majority::{self, Around};
@@ -15,64 +15,64 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The answer goes out before the node agent ends.
+/// Delay before the daemon exits, so that the response is sent first.
 const ANSWER: Duration = Duration::from_millis(300);
 
-/// `POST /v1/cluster/recover`: without `confirm` nothing is done.
+/// Body of `POST /v1/cluster/recover`. Without `confirm`, the request is a dry run.
 #[derive(Debug, Deserialize)]
 pub(super) struct Ask {
     survivors: Vec<String>,
-    /// Names of the nodes that are powered off for good.
+    /// Names of the nodes that are permanently powered off.
     #[serde(default)]
     confirm: Option<Vec<String>>,
 }
 
-/// What is given up.
+/// The consequences of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Choice {
-    /// The node that goes on, and the generation that it makes.
+    /// Name of the node that continues and creates the new generation.
     node: String,
     generation: u64,
-    /// Nodes that do not answer: what must be typed.
+    /// Unreachable nodes. The operator must enter these names to confirm.
     gone: Vec<String>,
-    /// Nodes that answer: they end by themselves, and join again, empty.
+    /// Other reachable nodes. They stop automatically and must be reset and rejoined.
     rejoin: Vec<String>,
-    /// In words.
+    /// Description for operators.
     text: String,
-    /// Transactions that some copy is known to have had and this one has not; `None` = not known.
+    /// Number of transactions that another node is known to have had and this node lacks; `None` if unknown.
     may_lose: Option<u64>,
     positions: Vec<PositionLine>,
     done: bool,
 }
 
-/// PURE: why this node is not to go on alone, in words.
+/// Checks that this node may continue alone. The error explains to the operator why it may not.
 fn against(around: &Around<'_>, named: &[NodeId]) -> Result<(), String> {
     let me = around.name(around.me);
     let [survivor] = named else {
         return Err(
-            "one node goes on alone: name one survivor, the one with most of the database; the other survivors join it \
-             again, empty"
+            "specify exactly one survivor, the one with the most recent database; the other survivors \
+             must be reset and rejoin afterwards"
                 .to_owned(),
         );
     };
     if let Some((node, master)) = around.master() {
         let (node, master) = (around.name(node), around.name(master));
-        return Err(format!("there is a master: {node} hears {master}; nothing has to be given up"));
+        return Err(format!("no recovery is needed: {node} is in contact with master {master}"));
     }
     let (needed, answer) = around.quorum();
     if answer >= needed {
         return Err(format!(
-            "{answer} of {} voters answer: that is a majority, which elects a master by itself; wait, and look at `elpis \
-             cluster status`",
+            "{answer} of {} voters are online, which is a quorum and will elect a master \
+             automatically; wait, then check `elpis cluster status`",
             around.voters.len()
         ));
     }
     if *survivor != around.me {
-        return Err(format!("this is {me}: run it on {}", around.name(*survivor)));
+        return Err(format!("this node is {me}; run the command on {}", around.name(*survivor)));
     }
     if !around.has_copy(around.me) {
         return Err(format!(
-            "{me} has no copy of the database to go on with; run it on a survivor that has one"
+            "{me} has no usable database; run the command on a survivor that has one"
         ));
     }
     let position = |node: NodeId| around.answers.get(&node).and_then(|alive| alive.position);
@@ -84,19 +84,20 @@ fn against(around: &Around<'_>, named: &[NodeId]) -> Result<(), String> {
             (true, Some(mine), Some(theirs)) if theirs <= mine => {}
             (true, Some(mine), Some(theirs)) => {
                 return Err(format!(
-                    "{name} has more of the database, {theirs} against {mine}: run it there"
+                    "{name} has a more recent database, with {theirs} transactions instead of {mine}; \
+                     run the command there"
                 ));
             }
             (true, None, _) => {
                 return Err(format!(
-                    "the database server of {me} does not run, so nobody knows whether {name} has more: run it there, \
-                     or stop the node agent of {name} first"
+                    "the database server of {me} is not running, so {name} may have more recent data; \
+                     run the command there, or stop the node daemon on {name} first"
                 ));
             }
             (true, Some(_), None) => {
                 return Err(format!(
-                    "it is not known how much of the database {name} has: its server does not run. Stop the node agent \
-                     of {name} if {me} is to go on"
+                    "the database position of {name} is unknown because its server is not running; to \
+                     continue with {me}, stop the node daemon on {name}"
                 ));
             }
         }
@@ -104,7 +105,7 @@ fn against(around: &Around<'_>, named: &[NodeId]) -> Result<(), String> {
     Ok(())
 }
 
-/// PURE: what is given up, in figures and words.
+/// Describes what a recovery would lose.
 fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) -> Choice {
     let name = |node: &NodeId| around.name(*node);
     let (gone, rejoin) = around.others();
@@ -128,36 +129,36 @@ fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) 
             heard: seen.map_or(0, |seen| seen.at_ms),
         });
     }
-    let mut text = format!("{me} goes on alone, as generation {generation} of the cluster");
+    let mut text = format!("{me} will continue alone as generation {generation} of the cluster");
     let may_lose = match (around.state.group.as_ref(), mine, most) {
         (None, ..) => Some(0),
         (Some(_), Some(mine), Some(most)) => {
             text.push_str(&match most.saturating_sub(mine) {
                 0 => format!(
-                    "; its database has {mine} transactions, as many as any copy was heard to have: what was written after \
-                     that elsewhere is lost"
+                    "; its database has {mine} transactions, as many as any node last reported: \
+                     anything written later on other nodes will be lost"
                 ),
                 less => format!(
-                    "; its database has {mine} transactions, {less} less than the most that was heard of: these are lost, \
-                     and what was written after that elsewhere"
+                    "; its database has {mine} transactions, {less} fewer than another node last \
+                     reported: these will be lost, plus anything written later on other nodes"
                 ),
             });
             Some(most.saturating_sub(mine))
         }
         _ => {
-            text.push_str("; how much of the database it lacks is not known: its server does not run");
+            text.push_str("; the amount of missing data is unknown because its database server is not running");
             None
         }
     };
     let leads = around.state.group.as_ref().is_some_and(|group| group.primary == around.me);
     if leads {
-        text.push_str(&format!("; {me} was the database's primary when it heard of a master last"));
+        text.push_str(&format!("; {me} was the database primary at its last contact with a master"));
     }
     if !gone_names.is_empty() {
-        text.push_str(&format!("; given up for ever: {}", gone_names.join(", ")));
+        text.push_str(&format!("; permanently removed: {}", gone_names.join(", ")));
     }
     if !rejoin_names.is_empty() {
-        text.push_str(&format!("; to be reset and joined again: {}", rejoin_names.join(", ")));
+        text.push_str(&format!("; must be reset and rejoined: {}", rejoin_names.join(", ")));
     }
     Choice {
         node: me,
@@ -171,13 +172,14 @@ fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) 
     }
 }
 
-/// PURE: whether exactly the nodes that are gone were typed.
+/// Returns whether the operator entered exactly the names of the lost nodes.
 fn confirmed(gone: &[String], typed: &[String]) -> bool {
     let set = |names: &[String]| names.iter().map(|name| name.trim().to_owned()).collect::<BTreeSet<_>>();
     set(gone) == set(typed)
 }
 
-/// Says what would be given up; with the names of the lost nodes typed it is done, and the node agent ends.
+/// Returns what would be lost. If the request confirms the names of the lost nodes, also starts the recovery
+/// and stops the daemon.
 pub(super) async fn order(agent: &Arc<Agent>, member: &Member, ask: Ask) -> Result<Choice, No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
     let state = member.state();
@@ -187,10 +189,10 @@ pub(super) async fn order(agent: &Arc<Agent>, member: &Member, ask: Ask) -> Resu
     let view = member.node.raft_view();
     if let Some(known) = status::ask_leader(agent, member, &view).await {
         let master = state.nodes.get(&known.leader).map_or_else(String::new, |node| node.name.clone());
-        return Err(no(format!("there is a master, {master}: nothing has to be given up")));
+        return Err(no(format!("no recovery is needed: {master} is the master")));
     }
     if state.group.is_some() && member.desk.main.told().is_none() {
-        let why = "this node has not looked at its copy of the database yet; try again in a moment";
+        let why = "this node has not inspected its database yet; try again in a moment";
         return Err(No(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
     }
     let answers = majority::ask_all(member).await;
@@ -200,20 +202,20 @@ pub(super) async fn order(agent: &Arc<Agent>, member: &Member, ask: Ask) -> Resu
     let Some(typed) = ask.confirm else { return Ok(choice) };
     if !confirmed(&choice.gone, &typed) {
         return Err(no(format!(
-            "to confirm that they are powered off and never start again with their disks, name exactly these nodes: {}; \
-             nothing was changed",
+            "to confirm that they are powered off and will never start with their current disks again, \
+             enter exactly these nodes: {}; nothing was changed",
             choice.gone.join(",")
         )));
     }
     let place = agent.identity.lock().await.place.clone().ok_or_else(No::no_cluster)?;
-    let what = format!("cluster recover: {}; powered off as typed: {}", choice.text, choice.gone.join(", "));
+    let what = format!("cluster recover: {}; confirmed as powered off: {}", choice.text, choice.gone.join(", "));
     let who = format!("node {}", place.node);
     commit(agent, &Recovery::of(&place, member.cluster_now_ms(), who, what))?;
     choice.done = true;
     Ok(choice)
 }
 
-/// Writes the order down, and ends the node agent: the next start carries it out.
+/// Persists the recovery request and stops the daemon. The next start performs the recovery.
 pub(super) fn commit(agent: &Arc<Agent>, order: &Recovery) -> Result<(), No> {
     agent.note(None, "cluster", &order.what);
     order
@@ -266,15 +268,15 @@ mod tests {
             (&[3], &[mine, (4, broken)], ""),
             (&[3], &[mine, (5, down)], ""),
             (&[3], &[(3, down)], ""),
-            (&[], &[mine], "name one survivor"),
-            (&[3, 4], &[mine, (4, at(8))], "name one survivor"),
-            (&[4], &[mine, (4, at(8))], "run it on n4"),
-            (&[3], &[mine, (4, at(8)), (5, down)], "that is a majority"),
-            (&[3], &[mine, (4, hears)], "n4 hears n6"),
-            (&[3], &[(3, broken)], "has no copy"),
-            (&[3], &[mine, (4, at(10))], "n4 has more of the database, 10 against 9"),
-            (&[3], &[mine, (4, down)], "not known how much"),
-            (&[3], &[(3, down), (4, at(1))], "does not run"),
+            (&[], &[mine], "exactly one survivor"),
+            (&[3, 4], &[mine, (4, at(8))], "exactly one survivor"),
+            (&[4], &[mine, (4, at(8))], "run the command on n4"),
+            (&[3], &[mine, (4, at(8)), (5, down)], "which is a quorum"),
+            (&[3], &[mine, (4, hears)], "n4 is in contact with master n6"),
+            (&[3], &[(3, broken)], "has no usable database"),
+            (&[3], &[mine, (4, at(10))], "n4 has a more recent database, with 10 transactions instead of 9"),
+            (&[3], &[mine, (4, down)], "position of n4 is unknown"),
+            (&[3], &[(3, down), (4, at(1))], "n3 is not running"),
         ] {
             let said = refused(named, answers);
             assert!(if why.is_empty() { said.is_empty() } else { said.contains(why) }, "{why:?}: {said:?}");
@@ -290,7 +292,7 @@ mod tests {
         let choice = choice(&around, &known, 2);
         assert_eq!((choice.gone.join(","), choice.rejoin.join(",")), ("n2,n4,n6".into(), "n5".into()));
         assert_eq!((choice.may_lose, choice.done), (Some(20), false));
-        assert!(choice.text.contains("has 70 transactions, 20 less"), "{}", choice.text);
+        assert!(choice.text.contains("has 70 transactions, 20 fewer"), "{}", choice.text);
         let seen: Vec<_> =
             choice.positions.iter().map(|line| (line.node.as_str(), line.lives, line.position)).collect();
         assert_eq!(seen, [("n2", false, Some(90)), ("n3", true, Some(70)), ("n4", false, None)]);

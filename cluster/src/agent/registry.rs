@@ -1,7 +1,9 @@
-//! The server processes of this node: who holds which role, who is silent, what they have released and stored.
+//! Registry of this node's service processes: which process holds each role, which ones miss heartbeats, and
+//! what they have released and stored.
 //!
-//! A table without clock and tasks: `now` is `CLOCK_BOOTTIME` in milliseconds. It looks at processes and keeps the
-//! incarnation counters on disk; whom to kill it only says.
+//! The registry has no clock or tasks; callers pass `now` as `CLOCK_BOOTTIME` in milliseconds. It checks
+//! whether processes are running and persists the incarnation counters, but leaves killing processes to the
+//! caller.
 
 use super::incarnation::Incarnations;
 use super::messages::{MAX_LOADS, MAX_RELEASED};
@@ -10,39 +12,41 @@ use crate::duties::Duties;
 use elpis_node_api::{Duty, Heartbeat, Hello, Released, Role, SHARDS, ServiceHealth, ServiceMetrics};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A process silent for so long is killed.
+/// Time without a heartbeat after which a process is killed.
 pub const SILENCE_MS: i64 = 2000;
-/// The same while it holds a planned move up.
+/// Shorter heartbeat timeout that applies while a planned move is waiting for the process.
 pub const SILENCE_IN_MOVE_MS: i64 = 1500;
-/// After the start of the node agent a role without a process counts as starting for so long.
+/// Time after daemon startup during which a role without a process is reported as starting.
 const STARTING_MS: i64 = 10_000;
-/// A superseded process has so long to go by itself.
+/// Time that a superseded process has to exit before it is killed.
 const LEAVE_MS: i64 = 2000;
-/// So many ends in [`ENDS_MS`] make the node unfit until a process lasted [`LASTS_MS`].
+/// Number of exits within [`CRASH_LOOP_WINDOW_MS`] that make the node unhealthy until a process has run for
+/// [`STABLE_UPTIME_MS`].
 const ENDS: usize = 3;
 const ENDS_MS: i64 = 60_000;
 const LASTS_MS: i64 = 10_000;
-/// Most superseded processes that are watched on their way out.
+/// Maximum number of superseded processes that are tracked until they exit.
 const MAX_LEAVING: usize = 16;
-/// Longest text of unfitness kept, in characters.
+/// Maximum length of a stored health error, in characters.
 const MAX_UNFIT: usize = 400;
-/// A number this far above the last one handed out is no lost file but nonsense.
+/// Maximum distance of a claimed incarnation above the last issued one. A larger gap cannot result from a
+/// lost counter file.
 const MAX_AHEAD: u64 = 1_000_000;
 
-/// Why a process is not taken or not heard.
+/// Reason why a process's registration or request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unwanted {
     #[error("{0}")]
     Superseded(String),
-    #[error("{0} is not registered at this node agent, which has just started; register again")]
+    #[error("{0} is not registered because this node daemon has just started; register again")]
     Unknown(&'static str),
-    #[error("this node runs no {0}; start the node agent with this role, or do not start the process")]
+    #[error("{0} is not enabled on this node; start the node daemon with this role, or do not start the process")]
     NoRole(&'static str),
-    #[error("the incarnation counter cannot be kept: {0}; free space in the data folder")]
+    #[error("cannot save the incarnation counter: {0}; free up space in the data directory")]
     Disk(String),
 }
 
-/// State of a service as the status shows it.
+/// State of a service as shown in the status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceState {
     Up,
@@ -52,7 +56,7 @@ pub enum ServiceState {
 }
 
 impl ServiceState {
-    /// Its word in the status.
+    /// Returns the name used in the status.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -81,15 +85,15 @@ struct Registered {
 #[derive(Debug, Default)]
 struct Seat {
     held: Option<Registered>,
-    /// When its last processes ended.
+    /// Exit times of the role's most recent processes.
     ends: VecDeque<i64>,
-    /// Shard -> epoch of the move that was acknowledged. Outlives the process: what was released is never taken back.
+    /// Epoch of the acknowledged move, by shard. Outlives the process, because a release is never revoked.
     released: BTreeMap<u16, u64>,
     load: BTreeMap<u16, f32>,
 }
 
 impl Seat {
-    /// How often its process exited recently, if it keeps doing so.
+    /// Returns the number of recent exits if the role's process is in a crash loop.
     fn crash_loop(&self, now: i64) -> Option<usize> {
         let recent = self.ends.iter().filter(|at| now - **at < ENDS_MS).count();
         let is_stable = self.held.as_ref().is_some_and(|held| now - held.since >= LASTS_MS);
@@ -97,18 +101,18 @@ impl Seat {
     }
 }
 
-/// The table.
+/// The service processes of this node, by role.
 #[derive(Debug)]
 pub struct Registry {
     counters: Incarnations,
     seats: BTreeMap<Role, Seat>,
     leaving: Vec<(Process, i64)>,
-    /// Shards whose load the leader has not heard yet.
+    /// Shards whose load has not been reported to the master yet.
     fresh: BTreeSet<u16>,
     started: i64,
 }
 
-/// Something that happened to a process, for the log and the status.
+/// An event about a service process, for the log and the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Happened {
     pub role: Role,
@@ -117,35 +121,37 @@ pub struct Happened {
 }
 
 impl Registry {
-    /// For these roles.
+    /// Creates a registry for the given roles.
     #[must_use]
     pub fn new(roles: &[Role], counters: Incarnations, now: i64) -> Registry {
         let seats = roles.iter().map(|role| (*role, Seat::default())).collect();
         Registry { counters, seats, leaving: Vec::new(), fresh: BTreeSet::new(), started: now }
     }
 
-    /// From now on incarnations are above this number.
+    /// Ensures that all future incarnations are above `base`.
     pub fn above(&mut self, base: u64) {
         self.counters.above(base);
     }
 
-    /// Registers a process; the answer is its incarnation. A new process supersedes the one before.
+    /// Registers a process and returns its incarnation. A new process supersedes the previous one.
     ///
     /// # Errors
-    /// When another one has the role, or the counter cannot be kept.
+    /// If the role is not enabled or is held by another process, or the counter cannot be persisted.
     pub fn hello(&mut self, hello: &Hello, process: Process, now: i64) -> Result<u64, Unwanted> {
         let role = hello.role;
         let seat = self.seats.get_mut(&role).ok_or(Unwanted::NoRole(role.as_str()))?;
         let disk = |error: std::io::Error| Unwanted::Disk(error.to_string());
         let last = self.counters.last(role);
-        // Its answer came too late, on a machine that stood still: another one would send the process away from itself.
+        // On a stalled machine, the process may time out and register again. A new incarnation would make it
+        // supersede itself.
         let asks_again = seat.held.as_ref().filter(|held| !held.beaten && held.process == process);
         let incarnation = match hello.incarnation {
             None if let Some(held) = asks_again => held.incarnation,
             None => self.counters.next(role).map_err(disk)?,
             Some(held) if held < last || held > last.saturating_add(MAX_AHEAD) => {
                 return Err(Unwanted::Superseded(format!(
-                    "another {} was started since: incarnation {last}, yours is {held}",
+                    "a newer {} has started with incarnation {last}; this process has incarnation \
+                     {held}",
                     role.as_str()
                 )));
             }
@@ -181,10 +187,10 @@ impl Registry {
         Ok(incarnation)
     }
 
-    /// Takes a heartbeat.
+    /// Records a heartbeat.
     ///
     /// # Errors
-    /// When it comes from a process that does not hold the role.
+    /// If the sender does not hold the role.
     pub fn beat(&mut self, role: Role, beat: &Heartbeat, now: i64) -> Result<(), Unwanted> {
         self.wanted(role, beat.incarnation)?;
         let Some(seat) = self.seats.get_mut(&role) else { return Ok(()) };
@@ -204,15 +210,15 @@ impl Registry {
         Ok(())
     }
 
-    /// Values, files and settings that each process could not use since it started.
+    /// Returns the number of values, files and settings that each process has rejected since it started.
     pub fn refused(&self) -> impl Iterator<Item = (Role, u64)> {
         self.seats.iter().filter_map(|(role, seat)| Some((*role, seat.held.as_ref()?.refused)))
     }
 
-    /// Takes acknowledgements of released shards.
+    /// Records acknowledgements of released shards.
     ///
     /// # Errors
-    /// When they come from a process that does not hold the role.
+    /// If the sender does not hold the role.
     pub fn released(&mut self, released: &Released) -> Result<(), Unwanted> {
         self.wanted(released.role, released.incarnation)?;
         let Some(seat) = self.seats.get_mut(&released.role) else { return Ok(()) };
@@ -225,16 +231,16 @@ impl Registry {
         Ok(())
     }
 
-    /// Whether this incarnation holds the role.
+    /// Checks that this incarnation holds the role.
     ///
     /// # Errors
-    /// When it does not.
+    /// If the role is not enabled, or the incarnation is superseded or not registered.
     pub fn wanted(&self, role: Role, incarnation: u64) -> Result<(), Unwanted> {
         let seat = self.seats.get(&role).ok_or(Unwanted::NoRole(role.as_str()))?;
         match &seat.held {
             Some(held) if held.incarnation == incarnation => Ok(()),
             _ if incarnation < self.counters.last(role) => Err(Unwanted::Superseded(format!(
-                "another {} was started since: incarnation {}, yours is {incarnation}",
+                "a newer {} has started with incarnation {}; this process has incarnation {incarnation}",
                 role.as_str(),
                 self.counters.last(role)
             ))),
@@ -242,7 +248,8 @@ impl Registry {
         }
     }
 
-    /// Looks after everybody: whom to kill, and what happened. `releasing`: a planned move waits for this node.
+    /// Checks all processes. Returns the ones to kill and the resulting events. `releasing` is true while a
+    /// planned move is waiting for this node.
     pub fn tick(&mut self, releasing: bool, now: i64) -> (Vec<Process>, Vec<Happened>) {
         let (mut kill, mut happened) = (Vec::new(), Vec::new());
         let limit = if releasing { SILENCE_IN_MOVE_MS } else { SILENCE_MS };
@@ -252,7 +259,7 @@ impl Registry {
             let limit = if role.duty().bears_shards { limit } else { SILENCE_MS };
             if !held.process.runs() {
                 let text =
-                    format!("process {} (incarnation {}) has ended", held.process.pid(), held.incarnation);
+                    format!("process {} (incarnation {}) exited", held.process.pid(), held.incarnation);
                 happened.push(Happened { role: *role, kind: "ended", text });
                 seat.ends.push_back(now);
                 while seat.ends.len() > ENDS {
@@ -261,7 +268,7 @@ impl Registry {
                 seat.held = None;
             } else if silent > limit {
                 kill.push(held.process.clone());
-                let text = format!("process {} was silent for {silent} ms and is killed", held.process.pid());
+                let text = format!("killing process {}: no heartbeat for {silent} ms", held.process.pid());
                 happened.push(Happened { role: *role, kind: "hung", text });
             }
         }
@@ -274,7 +281,7 @@ impl Registry {
         (kill, happened)
     }
 
-    /// This process stood still: silence up to now says nothing.
+    /// Extends the heartbeat deadlines after the daemon itself stalled and could not receive heartbeats.
     pub fn pardon(&mut self, now: i64) {
         for held in self.seats.values_mut().filter_map(|seat| seat.held.as_mut()) {
             held.beat_at = held.beat_at.max(now - SILENCE_IN_MOVE_MS / 2);
@@ -291,14 +298,14 @@ impl Registry {
         }
     }
 
-    /// State of each service that should run.
+    /// Returns the state of each service that should be running.
     #[must_use]
     pub fn services(&self, now: i64) -> BTreeMap<String, String> {
         let state = |seat| self.state_of(seat, now).as_str().to_owned();
         self.seats.iter().map(|(role, seat)| (role.as_str().to_owned(), state(seat))).collect()
     }
 
-    /// Health and metrics of each service that has a process.
+    /// Returns the health and metrics of each service that has a process.
     #[must_use]
     pub fn health(&self, now: i64) -> BTreeMap<String, ServiceHealth> {
         let health = |(role, seat): (&Role, &Seat)| {
@@ -313,13 +320,13 @@ impl Registry {
         self.seats.iter().filter_map(health).collect()
     }
 
-    /// The last incarnation of each role.
+    /// Returns the latest incarnation of each role.
     #[must_use]
     pub fn incarnations(&self) -> Vec<(Role, u64)> {
         self.seats.keys().map(|role| (*role, self.counters.last(*role))).collect()
     }
 
-    /// Whether the server of this role runs here, and can do its work.
+    /// Returns whether the service of this role is up and healthy on this node.
     #[must_use]
     pub fn works(&self, role: Role, now: i64) -> bool {
         let Some(seat) = self.seats.get(&role) else { return false };
@@ -327,11 +334,11 @@ impl Registry {
         well && self.state_of(seat, now) == ServiceState::Up
     }
 
-    /// What this node can do for shards, at this moment. The leader acts when it lasts.
+    /// Returns this node's current capabilities. The master acts on a change only if it persists.
     #[must_use]
     pub fn duties(&self, now: i64) -> Duties {
         let prober = self.seats.contains_key(&Role::NetworkServer);
-        let none = || "no network-server runs here".to_owned();
+        let none = || "network-server is not enabled on this node".to_owned();
         Duties {
             no_judge: !self.seats.contains_key(&Role::DataServer),
             cannot_judge: self.trouble(|duty| duty.bears_shards, now),
@@ -340,7 +347,8 @@ impl Registry {
         }
     }
 
-    /// What is wrong with the servers that are needed for something; empty = nothing.
+    /// Returns the first error among the services selected by `needed`, or an empty string if all are
+    /// healthy.
     fn trouble(&self, needed: fn(&Duty) -> bool, now: i64) -> String {
         for (role, seat) in self.seats.iter().filter(|(role, _)| needed(&role.duty())) {
             let name = role.as_str();
@@ -353,13 +361,13 @@ impl Registry {
                 return format!("{name} is {}", state.as_str());
             }
             if let Some(lately) = seat.crash_loop(now) {
-                return format!("{name} ended {lately} times in a minute");
+                return format!("{name} exited {lately} times in a minute");
             }
         }
         String::new()
     }
 
-    /// Which of these moves all servers that act on shards have acknowledged.
+    /// Returns the moves that every shard-owning service has acknowledged.
     #[must_use]
     pub fn acknowledged(&self, moves: &[(u16, u64)]) -> Vec<(u16, u64)> {
         let done = |(shard, epoch): &(u16, u64)| {
@@ -369,26 +377,27 @@ impl Registry {
         moves.iter().copied().filter(|a_move| done(a_move)).take(MAX_RELEASED).collect()
     }
 
-    /// Loads that the leader has not heard yet, summed over the roles.
+    /// Returns the shard loads that have not been reported to the master yet, summed over all roles.
     #[must_use]
     pub fn loads(&self) -> Vec<(u16, f32)> {
         let sum = |shard: &u16| self.seats.values().filter_map(|seat| seat.load.get(shard)).sum();
         self.fresh.iter().take(MAX_LOADS).map(|shard| (*shard, sum(shard))).collect()
     }
 
-    /// Another leader has heard of no load.
+    /// Marks all loads as unreported, because a new master has none of them.
     pub fn all_loads_unheard(&mut self) {
         self.fresh = self.seats.values().flat_map(|seat| seat.load.keys().copied()).collect();
     }
 
-    /// The leader has heard these.
+    /// Marks these loads as received by the master.
     pub fn loads_heard(&mut self, loads: &[(u16, f32)]) {
         for (shard, _) in loads {
             self.fresh.remove(shard);
         }
     }
 
-    /// Cluster time of the newest transaction that stored results, and the map revision it was stored under.
+    /// Returns the cluster time of the latest transaction that stored results, and the map revision under
+    /// which it ran.
     #[must_use]
     pub fn stored(&self) -> (i64, u64) {
         let held = self.seats.values().filter_map(|seat| seat.held.as_ref());

@@ -1,4 +1,4 @@
-//! Renewal of this node's lease, and its publication.
+//! Renews this node's lease and publishes it to the services.
 
 use super::member::Member;
 use super::messages::{RENEW, Renew, Renewed};
@@ -14,12 +14,13 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 const PACE: Duration = Duration::from_millis(200);
-/// An answer that comes later is worth little, and a hung leader must not hold the next renewals back.
+/// Timeout of a renewal. A later response is of little use, and a hung master must not block subsequent
+/// renewals.
 const PATIENCE: Duration = Duration::from_millis(400);
 const IN_FLIGHT: usize = 3;
 const PUBLISH: Duration = Duration::from_millis(100);
 
-/// Renews until the node agent stops.
+/// Renews the lease until the daemon stops.
 pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
     let places = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut ticks = super::every(PACE);
@@ -45,7 +46,7 @@ async fn once(agent: &Agent, member: &Member) {
     let Ok(body) = serde_json::to_vec(&renew) else { return };
     let sent = boot_ms();
     let Ok(called) = tokio::time::timeout(PATIENCE, member.node.call(leader, RENEW, body)).await else {
-        tracing::debug!(leader, "no answer to a renewal in time");
+        tracing::debug!(leader, "lease renewal timed out");
         return;
     };
     match called.map(|body| serde_json::from_slice::<Renewed>(&body)) {
@@ -54,7 +55,7 @@ async fn once(agent: &Agent, member: &Member) {
                 locked(&agent.registry).loads_heard(&renew.renewal.loads);
             }
             if !answer.grant.refused.is_empty() {
-                tracing::debug!(leader, why = answer.grant.refused, "no lease");
+                tracing::debug!(leader, why = answer.grant.refused, "lease denied");
             }
             if answer.grant.refused.is_empty() {
                 answer.positions.iter().take(MAX_NODES).for_each(|(node, seen)| member.seen(*node, *seen));
@@ -82,15 +83,15 @@ async fn once(agent: &Agent, member: &Member) {
             tracing::warn!(
                 leader,
                 version = answer.grant.version,
-                "grant of another version; update the older node"
+                "the lease grant has a different protocol version; update the older node"
             );
         }
-        Ok(Err(error)) => tracing::warn!(leader, %error, "the answer to a renewal cannot be read"),
-        Err(error) => tracing::debug!(leader, %error, "renewal failed"),
+        Ok(Err(error)) => tracing::warn!(leader, %error, "cannot parse the lease renewal response"),
+        Err(error) => tracing::debug!(leader, %error, "lease renewal failed"),
     }
 }
 
-/// What this node says of itself.
+/// Builds the renewal request with this node's current status.
 fn say(agent: &Agent, member: &Member, view: &RaftView) -> Renew {
     let moves = member.moves_from_here();
     let session = member.state().nodes.get(&member.id()).map_or(0, |node| node.session);
@@ -126,27 +127,27 @@ fn say(agent: &Agent, member: &Member, view: &RaftView) -> Renew {
     }
 }
 
-/// PURE: what this node is doing, in words: who is master, and whether that is this node.
+/// Returns the daemon's status text. `master` holds whether this node is the master, and the master's name.
 fn doing(master: Option<(bool, &str)>, leased: bool) -> String {
     let who = match master {
-        None => return "waits: the cluster has no master that this node hears".to_owned(),
-        Some((true, _)) => "is the master".to_owned(),
-        Some((false, name)) => format!("follows the master, {name}"),
+        None => return "waiting: no contact with a master".to_owned(),
+        Some((true, _)) => "master".to_owned(),
+        Some((false, name)) => format!("following master {name}"),
     };
     match leased {
-        true => format!("works, {who}"),
-        false => format!("holds no lease, {who}"),
+        true => format!("running, {who}"),
+        false => format!("no lease, {who}"),
     }
 }
 
-/// Tells the watch streams of the lease, and systemd of what this node does, until the node agent stops.
+/// Publishes the lease to the watch streams and the status text to systemd, until the daemon stops.
 pub(super) async fn publish(agent: Arc<Agent>, member: Arc<Member>) {
     let mut states = member.node.state();
     let mut ticks = super::every(PUBLISH);
     loop {
         let lease = member.publish();
         let state = member.state();
-        let name = |node| state.nodes.get(&node).map_or("a node without a name", |node| node.name.as_str());
+        let name = |node| state.nodes.get(&node).map_or("(unknown)", |node| node.name.as_str());
         let master = lease.master.map(|master| (master == member.id(), name(master)));
         status::say(doing(master, boot_ms() < lease.until_boot_ms));
         tokio::select! {
@@ -164,9 +165,9 @@ mod tests {
 
     #[test]
     fn a_node_says_whom_it_follows() {
-        assert_eq!(doing(Some((true, "north")), true), "works, is the master");
-        assert_eq!(doing(Some((false, "north")), true), "works, follows the master, north");
-        assert_eq!(doing(Some((false, "north")), false), "holds no lease, follows the master, north");
-        assert_eq!(doing(None, true), "waits: the cluster has no master that this node hears");
+        assert_eq!(doing(Some((true, "north")), true), "running, master");
+        assert_eq!(doing(Some((false, "north")), true), "running, following master north");
+        assert_eq!(doing(Some((false, "north")), false), "no lease, following master north");
+        assert_eq!(doing(None, true), "waiting: no contact with a master");
     }
 }

@@ -1,4 +1,4 @@
-//! `node.sock`: HTTP/1.1 with JSON for the servers of this node and for the command line.
+//! `node.sock`: the HTTP/1.1 JSON API for this node's services and the CLI.
 
 mod answer;
 mod routes;
@@ -20,14 +20,14 @@ use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 
-/// Most connections at a time: four servers with a few each, and the command line.
+/// Maximum number of concurrent connections; enough for a few per service, plus the CLI.
 const CONNECTIONS: usize = 128;
-/// Time for the head of a request; an idle connection is closed after it.
+/// Timeout for reading request headers, which also closes idle connections.
 const HEAD: Duration = Duration::from_secs(10);
-/// Rights of the socket: owner and group.
+/// Permissions of the socket: read and write for owner and group.
 const MODE: u32 = 0o660;
 
-/// Who is at the other end.
+/// Credentials of the connected process.
 #[derive(Clone, Copy, Debug)]
 struct Peer {
     uid: u32,
@@ -35,10 +35,10 @@ struct Peer {
     standing: Standing,
 }
 
-/// Binds the socket; one that nobody answers any more is replaced.
+/// Binds the socket, replacing a stale socket file.
 ///
 /// # Errors
-/// When another node agent answers there, or the folder cannot be used.
+/// If another node daemon is listening on it, or its directory cannot be used.
 pub(super) async fn bind(path: &Path) -> Result<UnixListener, AgentError> {
     let failed = |source| AgentError::Socket { path: path.to_owned(), source };
     if let Some(folder) = path.parent() {
@@ -51,7 +51,7 @@ pub(super) async fn bind(path: &Path) -> Result<UnixListener, AgentError> {
         Ok(found) if std::os::unix::fs::FileTypeExt::is_socket(&found.file_type()) => {
             std::fs::remove_file(path).map_err(failed)?;
         }
-        // Something else lies there: binding says so.
+        // If the path exists but is not a socket, `bind` reports the error.
         _ => {}
     }
     let listener = UnixListener::bind(path).map_err(failed)?;
@@ -59,7 +59,7 @@ pub(super) async fn bind(path: &Path) -> Result<UnixListener, AgentError> {
     Ok(listener)
 }
 
-/// Serves until the node agent stops; then every connection is cut.
+/// Serves connections until the daemon stops, then closes all of them.
 pub(super) async fn serve(agent: Arc<Agent>, listener: UnixListener) {
     let places = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
@@ -70,13 +70,13 @@ pub(super) async fn serve(agent: Arc<Agent>, listener: UnixListener) {
         let stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "node.sock cannot accept; trying again");
+                tracing::warn!(%error, "failed to accept a connection on node.sock; retrying");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
-            tracing::warn!("too many connections on node.sock; this one is closed");
+            tracing::warn!("too many connections on node.sock; closing the new one");
             continue;
         };
         let agent = Arc::clone(&agent);
@@ -96,7 +96,7 @@ async fn connection(agent: Arc<Agent>, stream: UnixStream) {
             standing: Standing::of(cred.uid(), nix::unistd::geteuid().as_raw(), &agent.config.users),
         },
         Err(error) => {
-            tracing::debug!(%error, "a connection without a peer");
+            tracing::debug!(%error, "cannot read the peer credentials of a connection");
             return;
         }
     };
@@ -107,6 +107,6 @@ async fn connection(agent: Arc<Agent>, stream: UnixStream) {
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(64 * 1024);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "connection on node.sock ended");
+        tracing::debug!(%error, "connection on node.sock closed");
     }
 }

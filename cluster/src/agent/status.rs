@@ -1,4 +1,4 @@
-//! `GET /v1/status`: what any live node can say, without the database.
+//! `GET /v1/status`: the cluster status, which any running node can provide without the database.
 
 mod database;
 mod disk;
@@ -27,66 +27,70 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A follower waits so long for what the master knows.
+/// Timeout for a follower's status request to the master.
 const PATIENCE: Duration = Duration::from_millis(400);
-/// What TLS to the database costs today.
-const TLS: &str = "the database is reached over TLS, where this version waits 40 ms at each connect and each long statement (sqlx 0.9.0 sets no TCP_NODELAY), so that writing is slower by half or more; a unix socket, or ssl-mode=disabled on a link that nobody else can read, has no such wait";
+/// Warning about the performance cost of TLS connections to the database.
+const TLS: &str = "the database connection uses TLS, which in this version adds 40 ms to every connect and every long \
+ statement (sqlx 0.9.0 does not set TCP_NODELAY) and cuts write throughput by half or more; to avoid \
+ the delay, use a Unix socket, or ssl-mode=disabled on a private network";
 
-/// The status. Scripts rely on this shape: fields are only added.
+/// The cluster status. Scripts rely on this format, so fields may only be added.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
     pub version: u32,
-    /// `no-cluster`, `joining`, `member` or `given-up`: the cluster went on without this node.
+    /// `no-cluster`, `joining`, `member`, or `given-up` if the cluster has continued without this node.
     pub state: String,
     /// Name of the cluster.
     pub cluster: Option<String>,
     pub uuid: Option<String>,
     pub generation: u64,
-    /// Id of the node that answers.
+    /// ID of the responding node.
     pub node: Option<NodeId>,
     /// Name of the master.
     pub master: Option<String>,
     pub term: u64,
-    /// So many nodes may die now without an end of the work, and why not more.
+    /// Fault tolerance: the number of nodes that can fail now without interrupting monitoring. `reason`
+    /// explains the limit.
     pub can_lose: usize,
     pub reason: String,
-    /// Most voters do not answer.
+    /// Set if the cluster has lost quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub majority: Option<MajorityLine>,
     pub nodes: Vec<NodeLine>,
-    /// How quickly a silent node is given up.
+    /// The timing profile, which determines how quickly an unresponsive node is declared dead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<ProfileLine>,
     pub shards: Shards,
-    /// Grows with every change of who owns what.
+    /// Revision of the cluster state, which increases with every change of ownership.
     pub revision: u64,
     pub database: Option<DatabaseLine>,
-    /// The history database, where the nodes run one.
+    /// The managed history database, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryLine>,
     pub jobs: BTreeMap<String, String>,
-    /// Virtual addresses, and the nodes that are to hold them; empty = none yet.
+    /// Virtual IPs and the name of the node that each is assigned to; the name is empty while it is
+    /// unassigned.
     #[serde(default)]
     pub addresses: BTreeMap<String, String>,
-    /// Planned moves under way.
+    /// Number of planned shard moves in progress.
     pub moves: usize,
-    /// The last rollout of a newer version.
+    /// The most recent update rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateLine>,
-    /// Machines of this node's network that wait to be let in, as they say themselves.
+    /// Machines on this node's network that announce that they are waiting to join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<WaitingLine>,
-    /// The last one that was let in by its words from this node, and how far it is.
+    /// Progress of the machine most recently added by its join code from this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept: Option<AcceptLine>,
-    /// Newest first.
+    /// Recent failovers, newest first.
     pub failovers: Vec<Failed>,
     pub warnings: Vec<String>,
-    /// Of the node that answers, newest first.
+    /// Events of the responding node, newest first.
     pub events: Vec<EventLine>,
 }
 
-/// A member.
+/// Status of a cluster member.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeLine {
     pub id: NodeId,
@@ -94,57 +98,59 @@ pub struct NodeLine {
     pub address: String,
     /// `joining`, `up`, `draining` or `down`.
     pub state: String,
-    /// It was drained and has not been undrained since, whether it is up or down.
+    /// Whether the node has been drained and not undrained since, regardless of whether it is up.
     #[serde(default)]
     pub drained: bool,
     pub voter: bool,
     pub session: u64,
     pub shards: usize,
-    /// 0 = none, or unknown without a master.
+    /// Remaining lease time; 0 if the node has no lease or there is no master to report it.
     pub lease_ms_left: i64,
     pub services: BTreeMap<String, String>,
     /// Health and metrics of the services that have a process; empty on nodes of older versions.
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
-    /// Why it should own no shards; empty = it is fit.
+    /// Reason why the node should own no shards; empty if it is healthy.
     pub unfit: String,
-    /// What it has of `data-server`, `network-server` and `console`, and what of them is switched off.
+    /// Which of `data-server`, `network-server` and `console` are enabled. `roles_off` lists the disabled
+    /// ones.
     #[serde(default)]
     pub roles: Vec<String>,
     #[serde(default)]
     pub roles_off: Vec<String>,
-    /// Of how many shards it runs the checks.
+    /// Number of shards whose checks the node runs.
     #[serde(default)]
     pub probes: usize,
-    /// Why it can run none; empty = it can.
+    /// Reason why the node cannot run checks; empty if it can.
     #[serde(default)]
     pub cannot_probe: String,
-    /// Its wall clock minus cluster time.
+    /// The node's wall clock minus cluster time.
     pub skew_ms: i64,
-    /// Version that it runs.
+    /// The version that the node runs.
     pub program: String,
-    /// Version of the image that it holds for an update; empty = none.
+    /// Version of the update image stored on the node; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub image: String,
-    /// Its copy of the database, where the nodes run it.
+    /// The node's database server, if the database is managed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<CopyLine>,
-    /// The disk of that copy.
+    /// The disk of that database server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskLine>,
-    /// The profile that it runs with, and what its machine leaves.
+    /// The node's timing profile and timing measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timing: Option<MarginsLine>,
 }
 
-/// Shards: how many there are, and how many are owned by a node that holds a live lease.
+/// Total number of shards, and the number owned by a node with a valid lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shards {
     pub total: usize,
     pub owned: usize,
 }
 
-/// A failover; times in milliseconds since the last sign of life of the node, `at` in Unix milliseconds.
+/// Timeline of a failover. Durations are milliseconds since the node's last heartbeat; `at` is in Unix
+/// milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failed {
     pub node: String,
@@ -158,18 +164,18 @@ pub struct Failed {
     pub reason: String,
 }
 
-/// Something that happened on the node that answers.
+/// An event on the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventLine {
-    /// Cluster time, Unix milliseconds.
+    /// Cluster time in Unix milliseconds.
     pub at_ms: i64,
-    /// A role, or `node`.
+    /// A role, or `node` for the node daemon.
     pub role: String,
     pub kind: String,
     pub text: String,
 }
 
-/// The status as this node knows it; a follower asks the master first.
+/// Returns the cluster status as seen from this node. A follower queries the master first.
 pub(super) async fn status(agent: &Agent) -> Status {
     let events = locked(&agent.events).iter().rev().cloned().collect();
     let base = Status { version: 1, events, ..Status::default() };
@@ -180,7 +186,7 @@ pub(super) async fn status(agent: &Agent) -> Status {
     let Some(member) = agent.member() else {
         let joining = agent.identity.try_lock().is_err();
         let reason =
-            if joining { "this node is joining a cluster" } else { "this node belongs to no cluster" };
+            if joining { "this node is joining a cluster" } else { "this node is not part of a cluster" };
         return Status {
             state: if joining { "joining" } else { "no-cluster" }.to_owned(),
             reason: reason.to_owned(),
@@ -189,7 +195,8 @@ pub(super) async fn status(agent: &Agent) -> Status {
         };
     };
     let view = member.node.raft_view();
-    // A node that has just started has the state of its end, and would tell that as the present one.
+    // A node that has just started still has its state from before the shutdown, and must not present that as
+    // current.
     let behind = |known: &Knowledge| !member.is_current(&view) && member.state().revision < known.revision;
     let knowledge = ask_leader(agent, &member, &view).await.filter(|known| !behind(known));
     let mut status = of_cluster(&member.state(), &view, knowledge.as_ref(), base);
@@ -221,7 +228,8 @@ pub(super) async fn ask_leader(agent: &Agent, member: &Member, view: &RaftView) 
     serde_json::from_slice(&asked.ok()?).ok()
 }
 
-/// PURE: the status from the replicated state and what the leader knows; `None` = there is no leader to ask.
+/// Builds the status from the replicated state and the master's view, which is `None` if no master is
+/// reachable.
 fn of_cluster(state: &ClusterState, view: &RaftView, known: Option<&Knowledge>, base: Status) -> Status {
     let holds =
         |id: NodeId| known.and_then(|known| known.nodes.get(&id)).is_some_and(|node| node.lease_ms_left > 0);
@@ -275,13 +283,13 @@ fn of_cluster(state: &ClusterState, view: &RaftView, known: Option<&Knowledge>, 
     if let Some(database) = &database {
         let database::Accounts { made, wanted, error } = &database.accounts;
         if !error.is_empty() {
-            warnings.push(format!("{made} of {wanted} database accounts are made: {error}"));
+            warnings.push(format!("only {made} of {wanted} database accounts have been created: {error}"));
         }
         if database.tls {
             warnings.push(TLS.to_owned());
         }
     } else {
-        warnings.push("no database is set; nothing is monitored: `elpis cluster database`".to_owned());
+        warnings.push("no database is configured, so nothing is monitored; set one with `elpis cluster database`".to_owned());
     }
     Status {
         state: if state.uuid.is_empty() { "joining" } else { "member" }.to_owned(),

@@ -1,5 +1,6 @@
-//! The timing profile in the node agent: measures what the machine leaves, chooses for a new cluster, keeps what was agreed
-//! on, and takes orders. What is decided is in [`crate::profile`].
+//! The daemon's side of the timing profile: measures this machine's latencies, selects the profile of a new
+//! cluster, persists the agreed profile and handles change requests. The decision logic is in
+//! [`crate::profile`].
 
 use super::member::Member;
 use super::messages::Knowledge;
@@ -21,57 +22,57 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// A choice needs so long a measurement; until then it is measured more often.
+/// Measurement time required to select a profile. Measurements are more frequent during this period.
 const FIRST_MS: i64 = 5_000;
-/// Pace of sleeps whose lateness is measured: at first, and later.
+/// Duration of the sleeps whose overshoot is measured: during the initial period, and afterwards.
 const SLEEP: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(50)];
-/// Pace of writes that are measured.
+/// Interval between disk sync measurements: during the initial period, and afterwards.
 const SYNC_MS: [i64; 2] = [50, 10_000];
-/// Pace of handshakes that are measured, and how long one may take.
+/// Interval between handshake measurements: during the initial period, and afterwards.
 const GREET_MS: [i64; 2] = [200, 60_000];
 const GREET: Duration = Duration::from_secs(5);
-/// File of those writes.
+/// File used for the disk sync measurements.
 const PROBE: &str = "margins.probe";
-/// Shorter measurements warn of nothing.
+/// Minimum measurement time for a warning, in seconds.
 const WARN_S: u32 = 600;
 
-/// `POST /v1/cluster/profile`.
+/// Body of `POST /v1/cluster/profile`.
 #[derive(Deserialize)]
 pub(super) struct Order {
     profile: String,
 }
 
-/// The profile, as the status shows it.
+/// Status of the cluster's timing profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProfileLine {
-    /// The one that was ordered last, or chosen when the cluster was made.
+    /// The profile most recently requested, or selected when the cluster was created.
     pub wanted: String,
-    /// By which leases count.
+    /// The profile that determines lease validity.
     pub claim: String,
-    /// With which nodes are to run.
+    /// The profile that determines the election delay, which nodes must run with.
     pub patience: String,
-    /// All of it is done.
+    /// Whether the latest change is complete.
     pub settled: bool,
-    /// What a change under way waits for; empty = nothing.
+    /// What a change in progress is waiting for; empty if nothing.
     pub waits: String,
-    /// The one that the measured margins of all nodes fit; empty = not known.
+    /// The profile that fits the measurements of all nodes; empty if unknown.
     pub fits: String,
 }
 
-/// A node's part in it.
+/// Timing profile and measurements of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MarginsLine {
-    /// The profile that it runs with.
+    /// The profile that the node runs with.
     pub runs: String,
-    /// The quickest that its margins fit.
+    /// The fastest profile that fits the node's measurements.
     pub fits: String,
     #[serde(flatten)]
     pub margins: Margins,
 }
 
-/// Measures until the node agent stops.
+/// Measures stalls, disk syncs and handshakes until the daemon stops.
 pub(super) async fn measure(agent: Arc<Agent>) {
     let began = monotonic_ms();
     let (mut synced, mut greeted) = (began - SYNC_MS[0], began - GREET_MS[0]);
@@ -92,15 +93,15 @@ pub(super) async fn measure(agent: Arc<Agent>) {
             let written = tokio::task::spawn_blocking(move || write(&probe));
             match written.await.map_err(io::Error::other).flatten() {
                 Ok(()) => locked(&agent.gauge).add(now, What::Sync, monotonic_ms() - now),
-                Err(error) => tracing::debug!(%error, "the disk cannot be measured"),
+                Err(error) => tracing::debug!(%error, "cannot measure disk latency"),
             }
             synced = monotonic_ms();
         }
         if now - greeted >= GREET_MS[late] {
             let begin = monotonic_ms();
             match tokio::time::timeout(GREET, greet(&identity)).await {
-                Ok(Err(error)) => tracing::debug!(%error, "handshakes cannot be measured"),
-                // One that takes too long counts as long as it was waited for.
+                Ok(Err(error)) => tracing::debug!(%error, "cannot measure handshake latency"),
+                // A handshake that times out is recorded with the time spent waiting.
                 _ => locked(&agent.gauge).add(now, What::Greet, monotonic_ms() - begin),
             }
             greeted = monotonic_ms();
@@ -108,7 +109,7 @@ pub(super) async fn measure(agent: Arc<Agent>) {
     }
 }
 
-/// A handshake as between two nodes, with itself.
+/// Performs the TLS handshake used between nodes, with this node on both ends.
 async fn greet(identity: &Identity) -> io::Result<()> {
     let server = tls::server(identity).map_err(io::Error::other)?;
     let client = tls::client(identity, Some(&identity.spki), tls::ALPN_PEER).map_err(io::Error::other)?;
@@ -120,19 +121,19 @@ async fn greet(identity: &Identity) -> io::Result<()> {
     accepted.map(|_| ())
 }
 
-/// A write as small as an entry of the log, until it is on the disk.
+/// Writes and syncs a block the size of a Raft log entry.
 fn write(path: &Path) -> io::Result<()> {
     let mut file = std::fs::OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
     file.write_all(&[0u8; 4096])?;
     file.sync_data()
 }
 
-/// What this machine leaves.
+/// Returns this machine's timing measurements.
 pub(super) fn margins(agent: &Agent) -> Margins {
     locked(&agent.gauge).margins(monotonic_ms())
 }
 
-/// The profile of a cluster that is made now: the one that was named, or the one that fits what was measured.
+/// Returns the profile for a new cluster: the configured one, or the one that fits the measurements.
 pub(super) async fn choose(agent: &Agent) -> Profile {
     if !agent.config.measured {
         return agent.config.raft.profile;
@@ -141,21 +142,21 @@ pub(super) async fn choose(agent: &Agent) -> Profile {
         let margins = margins(agent);
         if i64::from(margins.seconds) * 1000 >= FIRST_MS {
             let profile = margins.first_choice();
-            tracing::info!(%profile, ?margins, "measured");
+            tracing::info!(%profile, ?margins, "selected the timing profile");
             let found = format!(
-                "longest stall {} ms, one write to the disk in 100 {} ms, one handshake in 10 {} ms, counted twice",
+                "longest stall {} ms, p99 disk sync {} ms, p90 handshake {} ms, each counted double",
                 margins.stall_max_ms,
                 margins.sync_p99_ms.unwrap_or(0),
                 margins.greet_p90_ms.unwrap_or(0)
             );
-            agent.note(None, "cluster", &format!("profile {profile} chosen: {found}"));
+            agent.note(None, "cluster", &format!("selected profile {profile}: {found}"));
             return profile;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-/// Keeps what was agreed on, before it is shown to the leader.
+/// Persists the agreed profile, which must be on disk before it is reported to the master.
 pub(super) async fn keep(agent: Arc<Agent>, member: Arc<Member>) {
     let mut states = member.node.state();
     loop {
@@ -166,58 +167,60 @@ pub(super) async fn keep(agent: Arc<Agent>, member: Arc<Member>) {
                 place.profile = Some(next);
                 match identity.settle(place) {
                     Ok(()) => member.keeps(next),
-                    Err(error) => tracing::error!(%error, "the profile cannot be kept; trying again"),
+                    Err(error) => tracing::error!(%error, "failed to save the timing profile; retrying"),
                 }
             }
         }
         tokio::select! {
             () = agent.stop.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
-            // Where it could not be written.
+            // Retry in case the profile could not be saved.
             () = tokio::time::sleep(Duration::from_secs(1)) => {}
         }
     }
 }
 
-/// The leader says that it is this node's turn to start anew.
+/// Stops the daemon so that it restarts with the saved profile, if that differs from the running one. Called
+/// when the master says that it is this node's turn.
 pub(super) fn start_anew(agent: &Agent, member: &Member) {
     if let Some(kept) = member.kept().filter(|kept| kept.patience != member.node.patience()) {
         agent.fail(AgentError::OtherProfile(kept.patience));
     }
 }
 
-/// An operator wants another profile.
+/// Handles an operator's request to change the profile.
 pub(super) async fn order(agent: &Agent, member: &Member, order: Order) -> Result<(), No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
     let profile: Profile = order.profile.parse().map_err(No::bad)?;
     let known = status::ask_leader(agent, member, &member.node.raft_view()).await;
-    let known = known.ok_or_else(|| no("there is no master to ask; nothing was changed".to_owned()))?;
+    let known = known.ok_or_else(|| no("the cluster has no master; nothing was changed".to_owned()))?;
     let state = member.state();
     let unheard = |id: &NodeId| known.nodes.get(id).is_none_or(|node| node.shown.is_none());
     let old: Vec<&str> =
         state.members().filter(|(id, _)| unheard(id)).map(|(_, node)| node.name.as_str()).collect();
     if state.profile.step == 0 && !old.is_empty() {
         return Err(no(format!(
-            "{} did not say yet that it knows profiles: start it, or update its program; nothing was changed",
+            "{} has not reported support for timing profiles; start or update it; nothing was changed",
             old.join(", ")
         )));
     }
-    // Half done it would be slow to elect and quick to lose leases: it is not begun where it cannot end.
+    // Do not start a change that cannot finish. Halfway through, elections would be slow while leases still
+    // expire quickly.
     let away: Vec<&str> =
         state.members().filter(|(_, node)| !node.live()).map(|(_, node)| node.name.as_str()).collect();
     if profile > state.profile.claim && !away.is_empty() {
         return Err(no(format!(
-            "{} is not up, and a slower profile waits for every member: start it, remove or replace it first; nothing \
-             was changed",
+            "{} is offline, and switching to a slower profile requires all members; start, remove or \
+             replace it first; nothing was changed",
             away.join(", ")
         )));
     }
     member.node.propose(Command::Profile(Change::Wanted(profile))).await?;
-    super::audit::record(member, &format!("profile {profile} wanted")).await;
+    super::audit::record(member, &format!("profile {profile} requested")).await;
     Ok(())
 }
 
-/// PURE: the profile in the status.
+/// Builds the status of the timing profile.
 pub(super) fn line(state: &ClusterState, known: Option<&Knowledge>) -> ProfileLine {
     let agreed = &state.profile;
     let name = |id: &NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.clone());
@@ -232,7 +235,7 @@ pub(super) fn line(state: &ClusterState, known: Option<&Knowledge>) -> ProfileLi
         (0, _) => String::new(),
         (_, false) if known.is_none() => String::new(),
         (_, false) => format!("{} to run with profile {}", late.join(", "), agreed.patience),
-        (_, true) if !agreed.settled() => "the end of the longest lease of before".to_owned(),
+        (_, true) if !agreed.settled() => "the previous profile's leases to expire".to_owned(),
         (_, true) => String::new(),
     };
     let fits = known
@@ -251,14 +254,14 @@ fn is_with(agreed: &Agreed, shown: Shown) -> bool {
     shown.step == agreed.step && shown.patience == agreed.patience
 }
 
-/// PURE: what a node shows of it.
+/// Builds a node's timing status from its report.
 pub(super) fn of_node(shown: Option<Shown>, margins: Option<Margins>) -> Option<MarginsLine> {
     let (shown, margins) = (shown?, margins.unwrap_or_default());
     let fits = margins.choice().name().to_owned();
     Some(MarginsLine { runs: shown.patience.name().to_owned(), fits, margins })
 }
 
-/// PURE: nodes whose margins do not fit the profile, with the numbers and what to do.
+/// Returns a warning, with measurements and advice, for each node that is too slow for the profile.
 pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
     let wanted = state.profile.wanted;
     let tight = state.members().filter_map(|(id, node)| {
@@ -266,10 +269,10 @@ pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
         let why = margins.against(wanted)?;
         let (minutes, fits) = (margins.seconds / 60, margins.choice());
         let advice = match fits > wanted {
-            true => format!("`elpis cluster profile {fits}` gives more time, or find out what stalls it"),
-            false => "no profile gives more time: find out what stalls it".to_owned(),
+            true => format!("allow more time with `elpis cluster profile {fits}`, or find the cause of the delays"),
+            false => "no profile allows more time, so find the cause of the delays".to_owned(),
         };
-        Some(format!("{} is too slow for profile {wanted}: in {minutes} min {why}; {advice}", node.name))
+        Some(format!("{} is too slow for profile {wanted}: in the last {minutes} min, {why}; {advice}", node.name))
     });
     tight.collect()
 }

@@ -1,5 +1,5 @@
-//! Images on this node: takes one from a person or from another node, and has the machine do what the master orders.
-//! `crate::update` decides; the machine itself is the [`Machine`]'s.
+//! The daemon's side of updates: receives an image from an operator or another node, and performs the steps
+//! that the master requests. `crate::update` contains the decision logic, and [`Machine`] abstracts the host.
 
 mod shelf;
 
@@ -23,43 +23,45 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What this machine can do with images; every call may block for a moment, `check` for some seconds.
+/// Host operations for updates. Every call may block briefly, and `verify_image` for several seconds.
 pub trait Machine: Send + Sync + Debug {
-    /// Looks whether a file is a whole image that is signed for this machine; its version.
+    /// Verifies that a file is a complete image signed for this machine, and returns its version.
     ///
     /// # Errors
-    /// Why it is not taken, for people.
+    /// If the image is rejected. The message is shown to operators.
     fn check(&self, image: &Path) -> Result<String, String>;
-    /// How it stands.
+    /// Returns the machine's current update state.
     fn look(&self) -> Look;
-    /// Has it write the image beside the version that runs, or start anew; `id` comes back in [`Look::failed`].
+    /// Asks the machine to install the image next to the running version, or to restart. A failure is
+    /// reported with `id` in [`MachineState::failed`].
     ///
     /// # Errors
-    /// It could not be told.
+    /// If the request could not be submitted.
     fn order(&self, act: Act, id: i64) -> Result<(), String>;
 }
 
-/// How a machine stands with its versions.
+/// The versions and update activity of a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Look {
-    /// See [`Seen`] for these.
+    /// The running version. This field and the next five are copied into the version report sent to the
+    /// master.
     pub runs: String,
     pub kept: bool,
     pub written: String,
     pub doing: String,
     pub fell_back: String,
     pub refuses: String,
-    /// The last work that was ordered and failed, by its id.
+    /// ID and error message of the last failed request.
     pub failed: Option<(i64, String)>,
 }
 
 const PACE: Duration = Duration::from_secs(1);
-/// An order to the machine that brought nothing about is given again.
+/// Time after which a request that had no effect is submitted again.
 const AGAIN: Duration = Duration::from_secs(120);
-/// Longest time for which a node may be watched, in seconds.
+/// Maximum observation period for an updated node, in seconds.
 const LONGEST_WATCH_S: u32 = 86_400;
 
-/// Looks at the machine and does what the master wants, until the node agent stops.
+/// Polls the machine's state and executes the master's update commands until the daemon stops.
 pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
     let Some(machine) = agent.shelf.machine.clone() else { return };
     let mut ticks = super::every(PACE);
@@ -74,7 +76,7 @@ pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
             let mut inner = locked(&agent.shelf.inner);
             match look {
                 Ok(look) => inner.look = look,
-                Err(error) => tracing::warn!(error, "this machine's versions cannot be looked at"),
+                Err(error) => tracing::warn!(error, "cannot read this machine's update state"),
             }
             inner.room_bytes = room;
             inner.order.clone()
@@ -102,9 +104,9 @@ async fn obey(agent: &Agent, member: &Member, machine: &Arc<dyn Machine>, order:
         }
         let taken = take(&agent.shelf, member, machine, order).await;
         match taken {
-            Ok(()) => agent.note(None, "update", &format!("image {} taken", order.image.version)),
+            Ok(()) => agent.note(None, "update", &format!("received image {}", order.image.version)),
             Err(why) => {
-                agent.note(None, "update", &format!("image {} not taken: {why}", order.image.version));
+                agent.note(None, "update", &format!("failed to receive image {}: {why}", order.image.version));
                 locked(&agent.shelf.inner).failed = Some((id, why));
             }
         }
@@ -113,10 +115,10 @@ async fn obey(agent: &Agent, member: &Member, machine: &Arc<dyn Machine>, order:
     {
         let mut inner = locked(&agent.shelf.inner);
         if order.act == Act::Write && inner.held.as_ref() != Some(&order.image) {
-            inner.failed = Some((id, "the image was replaced meanwhile: bring it again".to_owned()));
+            inner.failed = Some((id, "the image was replaced during the update; upload it again".to_owned()));
             return;
         }
-        // An order may be older than what it wanted: the master hears of a start only after it.
+        // The command may already be fulfilled, because the master learns of a restart only afterwards.
         let (look, version) = (&inner.look, &order.image.version);
         if look.runs == *version || (look.written == *version) != (order.act == Act::Restart) {
             return;
@@ -130,16 +132,17 @@ async fn obey(agent: &Agent, member: &Member, machine: &Arc<dyn Machine>, order:
         inner.told = Some((id, order.act, Instant::now()));
     }
     let (version, act) = (&order.image.version, order.act);
-    let words = if act == Act::Write { "is written beside the one that runs" } else { "is started" };
+    let words = if act == Act::Write { "is being installed next to the running version" } else { "is being started" };
     agent.note(None, "update", &format!("version {version} {words}"));
     let told = Arc::clone(machine);
     if let Err(why) = blocking(move || told.order(act, id)).await {
-        agent.note(None, "update", &format!("the machine was not told: {why}"));
+        agent.note(None, "update", &format!("failed to submit the update request to the machine: {why}"));
         locked(&agent.shelf.inner).failed = Some((id, why));
     }
 }
 
-/// An image that this node runs already, and that nobody else needs, takes room only.
+/// Deletes the image of a completed rollout to free disk space, once this node runs it and no other node
+/// needs it.
 async fn purge(agent: &Agent, member: &Member) {
     let state = member.state();
     let over = state.rollout.as_ref().filter(|rollout| !rollout.goes_on() && rollout.stopped.is_none());
@@ -152,34 +155,34 @@ async fn purge(agent: &Agent, member: &Member) {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Start {
     with_pause: bool,
-    /// Seconds for which each node is watched; without: 60.
+    /// Observation period for each node, in seconds; defaults to 60.
     watch_s: Option<u32>,
-    /// Only say what would be done.
+    /// Whether to return the plan without starting the rollout.
     dry: bool,
 }
 
-/// What would be done, or is.
+/// The plan of a rollout, which may or may not have been started.
 #[derive(Debug, Serialize)]
 pub(super) struct Plan {
     version: String,
-    /// Names, in order.
+    /// Node names in update order.
     nodes: Vec<String>,
-    /// About so long.
+    /// Estimated duration in seconds.
     seconds: u64,
-    /// What stands against it.
+    /// Reasons why the rollout cannot start.
     against: Vec<String>,
     begun: bool,
 }
 
-/// Begins a rollout of the newest version that a node holds, or says what stands against it.
+/// Starts a rollout of the newest image stored on any node, or reports why it cannot start.
 pub(super) async fn start(agent: &Agent, member: &Member, order: Start) -> Result<Plan, No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
     if order.watch_s.is_some_and(|seconds| !(1..=LONGEST_WATCH_S).contains(&seconds)) {
-        return Err(No::bad(format!("a node is watched for 1 to {LONGEST_WATCH_S} seconds")));
+        return Err(No::bad(format!("the observation period must be between 1 and {LONGEST_WATCH_S} seconds")));
     }
     let view = member.node.raft_view();
     let Some(known) = status::ask_leader(agent, member, &view).await else {
-        return Err(No(StatusCode::SERVICE_UNAVAILABLE, "there is no master to ask".to_owned()));
+        return Err(No(StatusCode::SERVICE_UNAVAILABLE, "the cluster has no master".to_owned()));
     };
     let state = member.state();
     if let Some(going) = state.rollout.as_ref().filter(|rollout| rollout.goes_on() && !order.dry) {
@@ -190,13 +193,14 @@ pub(super) async fn start(agent: &Agent, member: &Member, order: Start) -> Resul
         seen.filter(|seen| !seen.holds.is_empty())
             .map(|seen| (id, Image { version: seen.version, sha256: seen.holds, bytes: seen.bytes }))
     };
-    // One that did not work may still lie on this node: the newest counts; of the same ones, that which was brought here.
+    // This node may still store the image of a failed update, so choose the newest version. Among equal
+    // versions, prefer the local image.
     let own = held(member.id()).into_iter();
     let found = own
         .chain(state.members().filter_map(|(id, _)| held(id)))
         .reduce(|best, next| if is_newer(&next.1.version, &best.1.version) { next } else { best });
     let Some((holder, image)) = found else {
-        return Err(no("no node has an image: bring one first (`elpis update take FILE`)".to_owned()));
+        return Err(no("no node has an update image; upload one first with `elpis update upload FILE`".to_owned()));
     };
     let (can_lose, reason) = status::can_lose(&state, &view, Some(&known));
     let sight = Sight {
@@ -237,7 +241,7 @@ pub(super) async fn start(agent: &Agent, member: &Member, order: Start) -> Resul
     Ok(plan)
 }
 
-/// Stops the rollout that goes on; the node in turn gets its work back.
+/// Stops the current rollout and undrains the node that was being updated.
 pub(super) async fn stop(member: &Member) -> Result<(), No> {
     let state = member.state();
     let turn = state.rollout.as_ref().and_then(Rollout::current);
@@ -249,13 +253,13 @@ pub(super) async fn stop(member: &Member) -> Result<(), No> {
         reason: "",
         now_ms: member.cluster_now_ms(),
     };
-    let stop = crate::update::stop(&sight, turn, "somebody stopped it".to_owned());
+    let stop = crate::update::stop(&sight, turn, "stopped by an operator".to_owned());
     member.node.propose(stop).await?;
     super::audit::record(member, "update stopped").await;
     Ok(())
 }
 
-/// The master's look at a rollout.
+/// Runs the rollout planner on the master. Returns `None` if there is no rollout in progress or no quorum.
 pub(super) fn lead(
     agent: &Agent,
     member: &Member,

@@ -1,5 +1,5 @@
-//! Machines that wait to be let in. This one, while it is new, has six words of its own and says on its network that it
-//! waits; as a member it hears of others.
+//! Discovery of machines that are waiting to join. While this machine is unused, it has its own join code and
+//! announces itself on the local network. As a cluster member, it listens for other machines' announcements.
 
 use super::accounts::{self, Admin};
 use super::member::Member;
@@ -18,50 +18,50 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::UdpSocket;
 
-/// Datagrams that are read at once, and the pause after them: who floods this port costs little.
+/// Number of datagrams read before pausing for `BURST_PAUSE`, which bounds the cost of a flood on this port.
 const BURST: usize = 32;
 const REST: Duration = Duration::from_millis(200);
-/// A network that cannot be listened on is tried again; an address that changed is seen as soon.
+/// Interval for retrying a failed listen and for noticing a change of address.
 const AGAIN: Duration = Duration::from_secs(10);
-/// So many looks in vain are worth a warning.
+/// Number of consecutive failed checks after which a warning is logged.
 const LASTS: u32 = 24;
-/// A machine that is in use is seldom new again.
+/// Check interval for a machine that is in use, since it rarely becomes unused again.
 const STAYS: Duration = Duration::from_secs(60);
 
-/// What a new machine needs to be let into another cluster.
+/// Host operations that allow another cluster to add this machine.
 pub trait Newcomer: Send + Sync + Debug {
-    /// Whether it runs from its medium, so that a restart loses its state.
+    /// Returns whether the machine runs from its install media, so that a restart loses its state.
     fn live(&self) -> bool;
-    /// How many agents its own database has.
+    /// Returns the number of agents in the machine's own database.
     fn agents(&self, admin: Admin) -> BoxFuture<'static, Result<u64, String>>;
-    /// Has it give its own cluster up and join the one at this address (`host:port`) with these words. It may block for a
-    /// moment.
+    /// Asks the machine to abandon its own cluster and join the one at `address` (`host:port`) with the given
+    /// join code. May block briefly.
     ///
     /// # Errors
-    /// It could not be told.
+    /// If the request could not be submitted.
     fn go(&self, address: &str, words: &str) -> Result<(), String>;
 }
 
-/// Machines that wait and are no members, as they say.
+/// Returns the machines that announce that they are waiting to join, excluding members.
 pub(super) fn others(agent: &Agent, state: &ClusterState) -> Vec<WaitingLine> {
     let mut waiting = locked(&agent.heard).waiting(monotonic_ms());
     waiting.retain(|line| !state.members().any(|(_, node)| node.address == line.address));
     waiting
 }
 
-/// Where this node's cluster port is, in IPv4.
+/// Returns this node's cluster address if it is an IPv4 address.
 fn own(member: &Member) -> Option<SocketAddrV4> {
     member.state().nodes.get(&member.id())?.address.parse().ok()
 }
 
-/// A socket for the group on the network of this address.
+/// Opens a socket for the multicast group on the interface that has the given address.
 fn open(group: SocketAddrV4, own: Ipv4Addr, listens: bool) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
     if listens {
-        // Several on one machine hear the same.
+        // Allow several nodes on one machine to receive the same announcements.
         socket.set_reuse_address(true)?;
         socket.join_multicast_v4(group.ip(), &own)?;
-        // Bound to the group: what is sent to this machine alone does not come in.
+        // Binding to the group address excludes unicast datagrams.
         socket.bind(&SocketAddr::from(group).into())?;
     } else {
         socket.bind(&SocketAddr::from((own, 0)).into())?;
@@ -71,7 +71,7 @@ fn open(group: SocketAddrV4, own: Ipv4Addr, listens: bool) -> io::Result<UdpSock
     UdpSocket::from_std(socket.into())
 }
 
-/// Hears of machines that wait, until the node agent stops.
+/// Listens for announcements of waiting machines until the daemon stops.
 pub(super) async fn listen(agent: Arc<Agent>, member: Arc<Member>) {
     let Some(group) = agent.config.beacons else { return };
     let work = async {
@@ -85,7 +85,7 @@ pub(super) async fn listen(agent: Arc<Agent>, member: Arc<Member>) {
                 if let Err(error) = heard.as_ref().map_err(ToString::to_string)
                     && !std::mem::replace(&mut told, true)
                 {
-                    tracing::warn!(%group, error, "machines that wait are not heard of; they can be let in by their address");
+                    tracing::warn!(%group, error, "cannot discover waiting machines; they can still be added by address");
                 }
             }
             tokio::time::sleep(AGAIN).await;
@@ -94,9 +94,9 @@ pub(super) async fn listen(agent: Arc<Agent>, member: Arc<Member>) {
     agent.stop.run_until_cancelled(work).await;
 }
 
-/// Until this node is elsewhere.
+/// Receives announcements until this node's address changes.
 async fn hear(agent: &Agent, member: &Member, socket: &UdpSocket, at: SocketAddrV4) -> io::Result<()> {
-    // One byte more: what is too long is seen to be.
+    // The extra byte makes oversized datagrams detectable.
     let mut bytes = [0; LONGEST + 1];
     while own(member) == Some(at) {
         for _ in 0..BURST {
@@ -110,7 +110,7 @@ async fn hear(agent: &Agent, member: &Member, socket: &UdpSocket, at: SocketAddr
     Ok(())
 }
 
-/// While this machine is new: keeps words for it and says that it waits, until the node agent stops.
+/// Maintains a join code and announces this machine while it is unused, until the daemon stops.
 pub(super) async fn wait(agent: Arc<Agent>, member: Arc<Member>) {
     if agent.config.newcomer.is_none() {
         return;
@@ -127,18 +127,18 @@ pub(super) async fn wait(agent: Arc<Agent>, member: Arc<Member>) {
             match stays {
                 Ok(reasons) if reasons.is_empty() => {
                     if let Err(error) = bootstrap::wait(&member.node, Arc::clone(&guest)).await {
-                        tracing::warn!(%error, "this machine has no words of its own");
+                        tracing::warn!(%error, "cannot create a join code for this machine");
                     }
                 }
                 Ok(_) => {
                     bootstrap::stop_waiting(&member.node);
                     tokio::time::sleep(STAYS).await;
                 }
-                // As before: a database that starts is not asked yet.
+                // Leave everything unchanged: a database that is still starting cannot be queried yet.
                 Err(error) if unknown == LASTS => {
                     tracing::warn!(
                         error,
-                        "whether this machine is new is not known: it shows no new words of its own"
+                        "cannot determine whether this machine is unused, so no new join code is shown"
                     );
                 }
                 Err(_) => {}
@@ -146,7 +146,7 @@ pub(super) async fn wait(agent: Arc<Agent>, member: Arc<Member>) {
             if bootstrap::own_words(&member.node).is_some()
                 && let Err(error) = say(&agent, &member).await
             {
-                tracing::debug!(%error, "that this machine waits cannot be said on its network");
+                tracing::debug!(%error, "cannot announce this machine on the local network");
             }
         }
     };
@@ -160,32 +160,34 @@ async fn say(agent: &Agent, member: &Member) -> io::Result<()> {
     open(group, *own.ip(), false)?.send_to(&beacon.bytes(), SocketAddr::from(group)).await.map(drop)
 }
 
-/// Why this machine stays where it is; empty = it may go.
+/// Returns the reasons why this machine cannot be added to another cluster; empty if it can.
 ///
 /// # Errors
-/// That is not known now.
+/// If that cannot be determined at the moment.
 async fn stays(agent: &Agent, member: &Member) -> Result<Vec<String>, String> {
     let state = member.state();
     let name = &agent.config.raft.name;
     let nodes = state.members().count();
     if nodes != 1 {
         return Ok(vec![format!(
-            "{name} belongs to a cluster of {nodes}: remove it there first (elpis node remove {name})"
+            "{name} is part of a cluster of {nodes} nodes; remove it from that cluster first (elpis \
+             node remove {name})"
         )]);
     }
-    let Some(newcomer) = &agent.config.newcomer else { return Err("it is no appliance".to_owned()) };
+    let Some(newcomer) = &agent.config.newcomer else { return Err("it is not an appliance".to_owned()) };
     let database = state.database.as_ref().filter(|database| database.ready);
     let database = database.ok_or("its database has not started yet")?;
     let agents = newcomer.agents(accounts::admin(database, member)?).await?;
     Ok(match agents {
         0 => Vec::new(),
         agents => vec![format!(
-            "{name} has {agents} agents of its own, which would be lost: join it on its own screen (key j), where its name confirms that"
+            "{name} has {agents} agents that would be lost; start the join from its own screen (key j) \
+             and confirm by entering its name"
         )],
     })
 }
 
-/// This machine, to whoever proves its words.
+/// This machine as presented to a cluster that has proved knowledge of its join code.
 struct This {
     agent: Weak<Agent>,
     member: Weak<Member>,
@@ -196,11 +198,11 @@ impl Guest for This {
         let (agent, member) = (self.agent.upgrade(), self.member.upgrade());
         Box::pin(async move {
             let (Some(agent), Some(member)) = (agent, member) else {
-                return vec!["its node agent stops just now; try again".to_owned()];
+                return vec!["its node daemon is stopping; try again".to_owned()];
             };
             let known = stays(&agent, &member).await;
             known.unwrap_or_else(|why| {
-                vec![format!("whether that machine has agents to lose is not known: {why}; try again")]
+                vec![format!("cannot determine whether that machine has agents that would be lost: {why}; try again")]
             })
         })
     }
@@ -208,25 +210,25 @@ impl Guest for This {
     fn go(&self, offer: JoinWords) -> BoxFuture<'static, Result<(), String>> {
         let agent = self.agent.upgrade();
         Box::pin(async move {
-            let agent = agent.ok_or("its node agent stops just now; try again")?;
-            let newcomer = agent.config.newcomer.clone().ok_or("it is no appliance")?;
+            let agent = agent.ok_or("its node daemon is stopping; try again")?;
+            let newcomer = agent.config.newcomer.clone().ok_or("it is not an appliance")?;
             let address = offer.address.clone();
             let told = tokio::task::spawn_blocking(move || newcomer.go(&offer.address, &offer.words)).await;
             told.map_err(|error| error.to_string())??;
-            agent.note(None, "cluster", &format!("let in by the cluster at {address}"));
+            agent.note(None, "cluster", &format!("accepted by the cluster at {address}"));
             Ok(())
         })
     }
 }
 
-/// `GET /v1/cluster/words`.
+/// Response to `GET /v1/cluster/words`.
 #[derive(Debug, Serialize)]
 pub(super) struct OwnWords {
-    /// Six words; `None` = this machine does not wait to be let in.
+    /// The six-word join code; `None` if this machine is not waiting to join.
     words: Option<String>,
 }
 
-/// For this machine's screen alone.
+/// Returns this machine's join code, which must only be shown on its own screen.
 pub(super) fn words(agent: &Agent) -> OwnWords {
     OwnWords { words: agent.member().and_then(|member| bootstrap::own_words(&member.node)) }
 }

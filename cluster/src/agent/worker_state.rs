@@ -18,7 +18,7 @@ const FILE: &str = "worker.state";
 /// Serializes writes, which share one temporary file.
 static WRITING: Mutex<()> = Mutex::new(());
 
-/// The stored text; empty if there is none.
+/// Returns the stored text, or an empty string if there is none.
 pub(super) async fn load(agent: &Agent, member: &Member) -> Result<String, No> {
     with_file(agent, member, read).await
 }
@@ -45,7 +45,7 @@ fn read(path: &Path, key: &ClusterKey) -> IoResult<String> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         encrypted => key
             .open(FILE, &encrypted?)
-            .ok_or_else(|| Error::new(ErrorKind::InvalidData, "it is damaged or belongs to another cluster")),
+            .ok_or_else(|| Error::new(ErrorKind::InvalidData, "it is corrupt or belongs to another cluster")),
     }
 }
 

@@ -1,8 +1,8 @@
-//! The nodes run up to two databases: the main one, and one for old samples.
+//! The two databases that nodes can run: the main database, and the history database for old samples.
 
 use serde::{Deserialize, Serialize};
 
-/// One of them.
+/// Identifies one of the managed databases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DatabaseKind {
@@ -15,16 +15,16 @@ pub enum DatabaseKind {
 impl DatabaseKind {
     pub const ALL: [DatabaseKind; 2] = [DatabaseKind::Main, DatabaseKind::History];
 
-    /// Its folder in that of a node.
+    /// Returns the database's directory, relative to the node's data directory.
     pub const fn folder(self) -> &'static str {
         match self {
             DatabaseKind::Main => "database",
-            // On the same disk, unless another one is mounted there.
+            // On the same disk as the main database, unless another disk is mounted there.
             DatabaseKind::History => "database/history",
         }
     }
 
-    /// Its server's log and pid file are called so.
+    /// Returns the base name of the server's log and PID files.
     pub const fn server(self) -> &'static str {
         match self {
             DatabaseKind::Main => "mariadbd",
@@ -32,7 +32,8 @@ impl DatabaseKind {
         }
     }
 
-    /// Where the servers of a node reach its primary, in the node's folder.
+    /// Returns the socket on which a node's services reach the primary, relative to the node's data
+    /// directory.
     pub const fn socket(self) -> &'static str {
         match self {
             DatabaseKind::Main => "run/gate/db.sock",
@@ -40,7 +41,7 @@ impl DatabaseKind {
         }
     }
 
-    /// In words.
+    /// Returns the name used in messages.
     pub const fn words(self) -> &'static str {
         match self {
             DatabaseKind::Main => "database",
@@ -49,7 +50,7 @@ impl DatabaseKind {
     }
 }
 
-/// The same thing for each of them.
+/// One value for each database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Both<T> {
     pub main: T,
@@ -57,7 +58,7 @@ pub struct Both<T> {
 }
 
 impl<T> Both<T> {
-    /// That of one.
+    /// Returns the value for the given database.
     pub const fn of(&self, kind: DatabaseKind) -> &T {
         match kind {
             DatabaseKind::Main => &self.main,

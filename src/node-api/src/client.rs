@@ -1,4 +1,4 @@
-//! The watch client: registers a server process at its node agent, follows the orders, reports back.
+//! Client of the node daemon: registers a service process, follows its watch stream and sends heartbeats.
 
 use bytes::{Buf, BytesMut};
 use http_body_util::BodyExt;
@@ -18,20 +18,21 @@ use crate::types::{
 };
 use crate::{Both, DatabaseKind, Gate, LinkError, Progress, Role, status};
 
-/// Longest line of the watch stream.
+/// Maximum length of a watch stream line, in bytes.
 const MAX_FRAME: usize = 1 << 20;
-/// A stream this long without a line is dead: lines come with every renewal.
+/// Time without a line after which the stream is considered dead. The daemon sends a line with every lease
+/// renewal.
 const STREAM_SILENCE: Duration = Duration::from_secs(3);
-/// Pause before the next try to reach the node agent.
+/// Delay before retrying a request to the node daemon.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long [`Link::connect`] waits for a node agent that is just starting.
+/// How long [`NodeClient::connect`] waits for a node daemon that is still starting.
 const FIRST_CONTACT: Duration = Duration::from_secs(30);
 const HEARTBEAT: Duration = Duration::from_millis(500);
 
-/// Connection of a server process with its node agent. Cheap to clone; the last clone's drop ends it.
+/// A service's connection to its node daemon. Cheap to clone; dropping the last clone closes it.
 ///
-/// It never gives up: when the node agent restarts the process registers again with the incarnation it has. The
-/// [`Gate`] closes by itself meanwhile.
+/// The client reconnects indefinitely. After a daemon restart, it registers again with its existing
+/// incarnation. Meanwhile, the [`LeaseGuard`] expires automatically.
 #[derive(Clone, Debug)]
 pub struct Link {
     shared: Arc<Shared>,
@@ -47,7 +48,7 @@ struct Shared {
     progress: Progress,
     map: watch::Sender<Arc<Map>>,
     traffic: Both<watch::Sender<Option<Traffic>>>,
-    /// Acknowledgements not yet taken by the node agent: shard -> epoch of the move. At most one a shard.
+    /// Release acknowledgements that the daemon has not received yet: the epoch of the move, by shard.
     released: Mutex<BTreeMap<u16, u64>>,
     released_more: Notify,
     superseded: CancellationToken,
@@ -55,7 +56,8 @@ struct Shared {
 }
 
 impl Link {
-    /// Registers this process and returns when the first map is there. Waits up to 30 s for a node agent that starts.
+    /// Registers this process and returns once the first map has arrived. Waits up to 30 s for the node
+    /// daemon to start.
     pub async fn connect(socket: &Path, role: Role) -> Result<Link, LinkError> {
         let begin = Instant::now();
         status::say(status::WAITS.to_owned());
@@ -68,7 +70,7 @@ impl Link {
             if begin.elapsed() > FIRST_CONTACT {
                 return Err(error);
             }
-            tracing::debug!(role = role.as_str(), %error, "node agent not ready yet");
+            tracing::debug!(role = role.as_str(), %error, "the node daemon is not ready yet");
             sleep(RETRY).await;
         }
     }
@@ -96,7 +98,7 @@ impl Link {
         tokio::spawn(stop.run_until_cancelled_owned(send_released(shared.clone())));
         match timeout(FIRST_CONTACT, seen).await {
             Ok(Ok(())) => Ok(Link { shared, _end: Arc::new(guard) }),
-            Ok(Err(_)) => Err(LinkError::Superseded("the node agent ended the watch at once".into())),
+            Ok(Err(_)) => Err(LinkError::Superseded("the node daemon closed the watch stream immediately".into())),
             Err(_) => Err(LinkError::Timeout {
                 what: "the first map of the watch stream".into(),
                 seconds: FIRST_CONTACT.as_secs(),
@@ -104,42 +106,43 @@ impl Link {
         }
     }
 
-    /// Who we are: cluster, node, incarnation.
+    /// Returns this process's identity: cluster, node and incarnation.
     pub fn welcome(&self) -> &Welcome {
         &self.shared.welcome
     }
 
-    /// The role this process registered as.
+    /// Returns the role that this process registered with.
     pub fn role(&self) -> Role {
         self.shared.role
     }
 
-    /// Path of `node.sock`.
+    /// Returns the path of `node.sock`.
     pub fn socket(&self) -> &Path {
         &self.shared.socket
     }
 
-    /// The map, always the newest.
+    /// Subscribes to the latest cluster map.
     pub fn map(&self) -> watch::Receiver<Arc<Map>> {
         self.shared.map.subscribe()
     }
 
-    /// What the database gate lets through; `None` before the first order.
+    /// Subscribes to the database proxy's traffic settings for the main database; `None` until the first
+    /// command.
     pub fn traffic(&self) -> watch::Receiver<Option<Traffic>> {
         self.traffic_of(DatabaseKind::Main)
     }
 
-    /// The same of one of the databases that the nodes run.
+    /// Subscribes to the database proxy's traffic settings for the given database.
     pub fn traffic_of(&self, database: DatabaseKind) -> watch::Receiver<Option<Traffic>> {
         self.shared.traffic.of(database).subscribe()
     }
 
-    /// Tells that an order of [`traffic`](Self::traffic) is obeyed.
+    /// Acknowledges that a command from [`traffic`](Self::traffic) has been applied.
     pub async fn traffic_done(&self, number: u64, replication_port: u16) -> Result<(), LinkError> {
         self.traffic_done_of(DatabaseKind::Main, number, replication_port).await
     }
 
-    /// The same of [`traffic_of`](Self::traffic_of).
+    /// Acknowledges that a command from [`traffic_of`](Self::traffic_of) has been applied.
     pub async fn traffic_done_of(
         &self,
         database: DatabaseKind,
@@ -152,32 +155,34 @@ impl Link {
         Ok(())
     }
 
-    /// The right to act: ask it right before each probe packet and each COMMIT.
+    /// Returns the lease guard. Check it immediately before every probe packet and every COMMIT.
     pub fn gate(&self) -> Gate {
         self.shared.gate.clone()
     }
 
-    /// Cluster time in Unix milliseconds.
+    /// Returns cluster time in Unix milliseconds.
     pub fn cluster_now_ms(&self) -> i64 {
         self.shared.gate.cluster_now_ms()
     }
 
-    /// Shards (with their epochs) that this node owns and is not about to give away.
+    /// Returns the shards that this node owns and is not releasing, with their epochs.
     pub fn owned(&self, map: &Map) -> Vec<(u16, u64)> {
         map.owned(self.shared.welcome.node)
     }
 
-    /// Shards to stop, flush and acknowledge with [`released`](Self::released), with the epochs of their moves.
+    /// Returns the shards to stop, flush and acknowledge with [`ack_released`](Self::ack_released), with the
+    /// epochs of their moves.
     pub fn releasing(&self, map: &Map) -> Vec<(u16, u64)> {
         map.releasing(self.shared.welcome.node)
     }
 
-    /// What this server says of itself with each heartbeat.
+    /// Returns the handle through which this service updates the contents of its heartbeats.
     pub fn progress(&self) -> Progress {
         self.shared.progress.clone()
     }
 
-    /// Acknowledges that these shards are stopped, flushed and forgotten for these moves; repeated until answered.
+    /// Acknowledges that these shards have been stopped, flushed and unloaded for these moves. Retried in the
+    /// background until the daemon confirms.
     pub fn released(&self, shards: &[(u16, u64)]) {
         let mut pending = self.shared.released.lock().unwrap_or_else(PoisonError::into_inner);
         for &(shard, epoch) in shards {
@@ -188,7 +193,7 @@ impl Link {
         self.shared.released_more.notify_one();
     }
 
-    /// Tells the node agent something that an operator should see.
+    /// Reports an event for operators to the node daemon.
     pub async fn report_event(&self, kind: &str, text: &str) -> Result<(), LinkError> {
         let report = Report {
             version: VERSION,
@@ -201,14 +206,14 @@ impl Link {
         Ok(())
     }
 
-    /// Has the node agent see to backups, or asks how far it is with that.
+    /// Asks the node daemon to start a backup run, or returns the progress of the run with this number.
     pub async fn back_up(&self, number: i64, folder: &str, every_s: i64) -> Result<BackupState, LinkError> {
         let order = BackupOrder { version: VERSION, number, folder: folder.to_owned(), every_s, look: false };
         exchange(&self.shared.socket, Method::POST, "/v1/backup", Some(&order), EXCHANGE).await
     }
 
-    /// Resolves when the node agent wants this process no more (another one has its role, or the node became
-    /// another): the process must exit. The gate is closed by then.
+    /// Resolves when this process has been superseded, because another process holds its role or the node's
+    /// identity has changed. The process must then exit. The lease guard is already closed.
     pub async fn superseded(&self) {
         self.shared.superseded.cancelled().await;
     }
@@ -226,21 +231,21 @@ async fn hello(socket: &Path, role: Role, incarnation: Option<u64>) -> Result<We
     let welcome: Welcome = exchange(socket, Method::POST, "/v1/hello", Some(&hello), EXCHANGE).await?;
     if welcome.version != VERSION {
         return Err(LinkError::Malformed(format!(
-            "the node agent speaks version {}, this program version {VERSION}",
+            "the node daemon uses protocol version {}, but this program uses version {VERSION}",
             welcome.version
         )));
     }
     Ok(welcome)
 }
 
-/// Keeps the watch stream open for ever.
+/// Keeps the watch stream open, reconnecting until this process is superseded.
 async fn follow(shared: Arc<Shared>, first: oneshot::Sender<()>) {
     let mut first = Some(first);
     let mut again = false;
     loop {
         match follow_once(&shared, &mut first, again).await {
             Err(LinkError::Superseded(why)) => {
-                tracing::error!(role = shared.role.as_str(), %why, "this process is not wanted any more");
+                tracing::error!(role = shared.role.as_str(), %why, "this process has been superseded");
                 shared.gate.close();
                 shared.superseded.cancel();
                 return;
@@ -263,7 +268,7 @@ async fn follow_once(
         let now = hello(&shared.socket, shared.role, Some(mine.incarnation)).await?;
         if (now.node, now.incarnation, &now.cluster) != (mine.node, mine.incarnation, &mine.cluster) {
             return Err(LinkError::Superseded(format!(
-                "the node agent is now node {} of cluster {}, incarnation {}",
+                "the node daemon is now node {} of cluster {}, incarnation {}",
                 now.node, now.cluster, now.incarnation
             )));
         }
@@ -292,7 +297,7 @@ async fn follow_once(
         }
         if buffer.len() > MAX_FRAME {
             return Err(LinkError::Malformed(format!(
-                "a line of the watch stream is over {MAX_FRAME} bytes"
+                "a watch stream line exceeds {MAX_FRAME} bytes"
             )));
         }
     }
@@ -304,9 +309,9 @@ fn take_line(shared: &Shared, line: &[u8], first: &mut Option<oneshot::Sender<()
     }
     let frame: Frame = serde_json::from_slice(line).map_err(|e| LinkError::Malformed(e.to_string()))?;
     if frame.version != VERSION {
-        return Err(LinkError::Malformed(format!("frame of version {}, expected {VERSION}", frame.version)));
+        return Err(LinkError::Malformed(format!("the frame has version {}, expected {VERSION}", frame.version)));
     }
-    // Lease first: whoever wakes up by the map finds the gate as the map's frame told it.
+    // Update the lease first, so that a task woken by the new map sees the lease from the same frame.
     shared.gate.set(frame.lease);
     crate::log::want(frame.log);
     for (of, traffic) in DatabaseKind::ALL.into_iter().zip([frame.traffic, frame.history_traffic]) {
@@ -318,7 +323,7 @@ fn take_line(shared: &Shared, line: &[u8], first: &mut Option<oneshot::Sender<()
         });
     }
     if let Some(map) = frame.map {
-        // A restarted node agent may know less for a moment; what was seen stays seen.
+        // A restarted daemon may briefly have an older map. Never go back to an earlier revision.
         if map.revision >= shared.map.borrow().revision {
             shared.map.send_replace(Arc::new(map));
         }
@@ -335,8 +340,8 @@ async fn beat(shared: Arc<Shared>) {
     loop {
         ticks.tick().await;
         let Some(beat) = shared.progress.beat(shared.role, shared.welcome.incarnation) else {
-            tracing::error!(role = shared.role.as_str(), "the main loop stands still; no heartbeat");
-            status::say("hangs: its main loop stands still".to_owned());
+            tracing::error!(role = shared.role.as_str(), "the main loop has stalled; not sending a heartbeat");
+            status::say("hung: the main loop has stalled".to_owned());
             continue;
         };
         let sent =
@@ -346,7 +351,7 @@ async fn beat(shared: Arc<Shared>) {
             Err(_) => status::WAITS.to_owned(),
         });
         if let Err(error) = sent {
-            tracing::debug!(role = shared.role.as_str(), %error, "heartbeat not taken");
+            tracing::debug!(role = shared.role.as_str(), %error, "failed to send a heartbeat");
             if !beat.load.is_empty() {
                 shared.progress.load(beat.load);
             }
@@ -380,7 +385,7 @@ async fn send_released(shared: Arc<Shared>) {
                 }
             }
             Err(error) => {
-                tracing::warn!(role = shared.role.as_str(), %error, "release not taken; sending it again");
+                tracing::warn!(role = shared.role.as_str(), %error, "failed to acknowledge a shard release; retrying");
                 sleep(RETRY).await;
             }
         }

@@ -1,18 +1,18 @@
-//! Files that survive a loss of power.
+//! File operations that survive a power loss.
 
 use std::fs::{File, OpenOptions, rename};
 use std::io::{ErrorKind, Result, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-/// Writes a file so that after a loss of power there is the old or the new one, never half of one. `mode`: its
-/// permissions, whatever the umask.
+/// Writes a file atomically: after a power loss, it has either the old or the new contents. `mode` sets its
+/// permissions regardless of the umask.
 ///
 /// # Errors
-/// The disk's.
+/// If the file cannot be written, synced or renamed.
 pub fn write_whole(path: &Path, body: &[u8], mode: u32) -> Result<()> {
     let new = path.with_extension("new");
-    // Root writes into folders of services, too, which could have left a link there.
+    // Do not follow symlinks: root also writes to directories owned by services, which could plant one there.
     let no_link = nix::libc::O_NOFOLLOW;
     let mut file = OpenOptions::new()
         .write(true)
@@ -28,10 +28,10 @@ pub fn write_whole(path: &Path, body: &[u8], mode: u32) -> Result<()> {
     sync_folder_of(path)
 }
 
-/// Removes a file so that it does not come back after a loss of power. One that is not there is removed already.
+/// Removes a file durably, so that it does not reappear after a power loss. A missing file is not an error.
 ///
 /// # Errors
-/// The disk's.
+/// If the file cannot be removed or its directory cannot be synced.
 pub fn remove(path: &Path) -> Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -40,10 +40,10 @@ pub fn remove(path: &Path) -> Result<()> {
     sync_folder_of(path)
 }
 
-/// What was made, renamed or removed beside this path stays so.
+/// Syncs the parent directory of `path`, which makes creations, renames and removals in it durable.
 ///
 /// # Errors
-/// The disk's.
+/// If the directory cannot be opened or synced.
 pub fn sync_folder_of(path: &Path) -> Result<()> {
     path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }

@@ -1,42 +1,45 @@
-//! The gate before each effect: open while this node's lease runs, closed by time alone.
+//! The lease check before every side effect. The guard is open while this node's lease is valid and closes
+//! when it expires.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::{Lease, boottime_ms};
 
-/// The right to act, read right before each probe packet and each COMMIT. Cheap to clone; all clones are one gate.
+/// Permission to act, checked immediately before every probe packet and every COMMIT. Cheap to clone; all
+/// clones share one lease.
 ///
-/// Nobody has to close it: when frames stop coming the deadline passes.
+/// The guard needs no explicit closing: when frames stop arriving, the lease expires.
 #[derive(Clone, Debug, Default)]
 pub struct Gate {
     lease: Arc<Mutex<Lease>>,
 }
 
 impl Gate {
-    /// A gate with a lease that nobody renews: for tests and for programs without a cluster.
+    /// Creates a guard with a fixed lease, for tests and for programs without a cluster.
     pub fn with_lease(lease: Lease) -> Self {
         Gate { lease: Arc::new(Mutex::new(lease)) }
     }
 
-    /// The session to act in, or `None` when the lease is over.
+    /// Returns the session to act in, or `None` if the lease has expired.
     pub fn session_if_valid(&self) -> Option<u64> {
-        // The clock is read after the lease: a pause between the two can only close the gate.
+        // Read the clock after the lease, so that a pause in between can only close the guard.
         let lease = self.lease();
         (boottime_ms() < lease.until_boot_ms).then_some(lease.session)
     }
 
-    /// The lease as the last frame told it, valid or not.
+    /// Returns the lease from the latest frame, whether or not it is still valid.
     pub fn lease(&self) -> Lease {
         *self.lease.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Cluster time in Unix milliseconds; 0 before the first frame.
+    /// Returns cluster time in Unix milliseconds, or 0 before the first frame.
     pub fn cluster_now_ms(&self) -> i64 {
         let lease = self.lease();
         if lease == Lease::default() { 0 } else { boottime_ms().saturating_add(lease.cluster_offset_ms) }
     }
 
-    /// Takes what a frame brought. A session never goes back: an older one closes the gate.
+    /// Stores the lease from a frame. Sessions never go backwards, so a lease with an older session closes
+    /// the guard.
     pub fn set(&self, lease: Lease) {
         let mut held = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
         if lease.session < held.session {
@@ -46,7 +49,7 @@ impl Gate {
         }
     }
 
-    /// Closes the gate until the next frame.
+    /// Closes the guard until the next frame.
     pub fn close(&self) {
         self.lease.lock().unwrap_or_else(PoisonError::into_inner).until_boot_ms = 0;
     }

@@ -1,4 +1,5 @@
-//! What a server tells its node agent every half second: that it lives, gets on, and is fit.
+//! The heartbeat that a service sends to its node daemon every 500 ms, reporting liveness, progress and
+//! health.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -8,12 +9,12 @@ use std::time::Duration;
 use crate::types::{Heartbeat, VERSION};
 use crate::{Role, ServiceMetrics, boottime_ms};
 
-/// Most load entries in one heartbeat.
+/// Maximum number of load entries per heartbeat.
 const MAX_LOAD: usize = 1024;
-/// Longest reason of unfitness sent.
+/// Maximum length of a health error, in bytes.
 const MAX_UNFIT: usize = 500;
 
-/// Handle by which a server's parts say how they get on. Cheap to clone.
+/// Handle through which a service's components report progress and health. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
     inner: Arc<Inner>,
@@ -24,7 +25,7 @@ struct Inner {
     count: AtomicU64,
     refused: AtomicU64,
     bumped_boot_ms: AtomicI64,
-    /// 0 = standing still is no fault.
+    /// Time without progress after which heartbeats stop; 0 disables the check.
     stall_ms: AtomicI64,
     stored: Mutex<(i64, u64)>,
     unfit: Mutex<String>,
@@ -33,21 +34,23 @@ struct Inner {
 }
 
 impl Progress {
-    /// One step of work is done (or the main loop came round).
+    /// Records one unit of work, or one iteration of the main loop.
     pub fn bump(&self) {
         self.inner.count.fetch_add(1, Ordering::Relaxed);
         self.inner.bumped_boot_ms.store(boottime_ms(), Ordering::Relaxed);
     }
 
-    /// From now on a main loop that does not [`bump`](Self::bump) for this long counts as hung: heartbeats stop, and
-    /// two seconds later the node agent kills the process. Call it from a loop that comes round without work, too.
+    /// Enables stall detection. If the main loop does not call [`bump`](Self::bump) for this long, heartbeats
+    /// stop, and the node daemon kills the process two seconds later. Only use this with a loop that also
+    /// iterates when idle.
     pub fn expect_bumps(&self, every: Duration) {
         self.bump();
         let ms = i64::try_from(every.as_millis()).unwrap_or(i64::MAX);
         self.inner.stall_ms.store(ms, Ordering::Relaxed);
     }
 
-    /// Says what is wrong (database path, spool disk); empty = fit again.
+    /// Sets the reason why the service is unhealthy, such as an unreachable database or a full spool disk. An
+    /// empty string marks it as healthy.
     pub fn set_unfit(&self, why: impl Into<String>) {
         let mut why: String = why.into();
         if why.len() > MAX_UNFIT {
@@ -56,17 +59,18 @@ impl Progress {
         *self.inner.unfit.lock().unwrap_or_else(PoisonError::into_inner) = why;
     }
 
-    /// Values, files or settings could not be used.
+    /// Counts values, files or settings that were rejected.
     pub fn refused(&self, number: u64) {
         self.inner.refused.fetch_add(number, Ordering::Relaxed);
     }
 
-    /// A transaction that stored results was committed, at this cluster time, under this revision of the map.
+    /// Records that a transaction with results was committed at this cluster time and under this map
+    /// revision.
     pub fn stored(&self, cluster_ms: i64, revision: u64) {
         *self.inner.stored.lock().unwrap_or_else(PoisonError::into_inner) = (cluster_ms, revision);
     }
 
-    /// Load of owned shards in checks a second; goes out with the next heartbeats, 1,024 shards each.
+    /// Queues the load of owned shards, in checks per second. Each heartbeat carries up to 1,024 entries.
     pub fn load(&self, load: Vec<(u16, f32)>) {
         self.inner.load.lock().unwrap_or_else(PoisonError::into_inner).extend(load);
     }
@@ -81,7 +85,7 @@ impl Progress {
         std::iter::from_fn(|| waiting.pop_first()).take(MAX_LOAD).collect()
     }
 
-    /// The next heartbeat, or `None` while the main loop stands still.
+    /// Returns the next heartbeat, or `None` while the main loop is stalled.
     pub(crate) fn beat(&self, role: Role, incarnation: u64) -> Option<Heartbeat> {
         let stall = self.inner.stall_ms.load(Ordering::Relaxed);
         if stall > 0 && boottime_ms() - self.inner.bumped_boot_ms.load(Ordering::Relaxed) > stall {
@@ -126,6 +130,6 @@ mod tests {
         progress.load(vec![(1_400, 7.0)]);
         let beats: Vec<_> = (0..3).map(|_| progress.beat(Role::NetworkServer, 1).unwrap().load).collect();
         assert_eq!(beats.iter().map(Vec::len).collect::<Vec<_>>(), [1024, 476, 0]);
-        assert!(beats[1].contains(&(1_400, 7.0)), "the newest counts");
+        assert!(beats[1].contains(&(1_400, 7.0)), "the latest value wins");
     }
 }

@@ -1,4 +1,5 @@
-//! One HTTP/1.1 exchange over a unix socket, with limits: what the watch client and the command line speak.
+//! HTTP/1.1 requests over a Unix socket, with size limits and timeouts. Used by the services' client and the
+//! CLI.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -16,33 +17,34 @@ use tokio::time::timeout;
 
 use crate::types::Refusal;
 
-/// Longest answer read whole.
+/// Maximum size of a buffered response, in bytes.
 const MAX_ANSWER: usize = 8 << 20;
-/// Time for one exchange of the watch client.
+/// Timeout for a request by a service.
 pub(crate) const EXCHANGE: Duration = Duration::from_secs(2);
-/// Time for one request of the command line: an order may wait for a Raft commit.
+/// Timeout for a request by the CLI, which may have to wait for a Raft commit.
 const REQUEST: Duration = Duration::from_secs(30);
 
-/// Why an exchange with the node agent failed.
+/// A failed request to the node daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
-    #[error("cannot reach the node agent at {path}: {source}; is `elpis node` running on this machine?")]
+    #[error("cannot reach the node daemon at {path}: {source}; is `elpis node` running on this machine?")]
     Connect { path: PathBuf, source: std::io::Error },
-    #[error("the node agent did not answer {what} within {seconds} s; it hangs or the machine is overloaded")]
+    #[error("timed out after {seconds} s waiting for the node daemon ({what}); it is hung or the machine is \
+     overloaded")]
     Timeout { what: String, seconds: u64 },
-    #[error("the exchange with the node agent broke off: {0}; it may be restarting, try again")]
+    #[error("the connection to the node daemon was interrupted: {0}; it may be restarting, so try again")]
     Broken(String),
-    #[error("the node agent refused ({status}): {error}")]
+    #[error("the node daemon rejected the request ({status}): {error}")]
     Refused { status: u16, error: String },
     #[error(
-        "the node agent sent something that this program does not understand: {0}; use programs of one version"
+        "cannot parse the node daemon's response: {0}; run the same version of both programs"
     )]
     Malformed(String),
-    #[error("this process is not wanted any more: {0}; it must exit")]
+    #[error("this process has been superseded and must exit: {0}")]
     Superseded(String),
 }
 
-/// Sends a JSON request to `node.sock` and returns the JSON answer.
+/// Sends a JSON request to `node.sock` and returns the JSON response.
 pub async fn request<A: DeserializeOwned>(
     socket: &Path,
     method: Method,
@@ -52,7 +54,7 @@ pub async fn request<A: DeserializeOwned>(
     exchange(socket, method, path, body, REQUEST).await
 }
 
-/// A POST request whose response may take up to `limit`.
+/// Sends a POST request whose response may take up to `limit`.
 pub async fn long_post<A: DeserializeOwned>(
     socket: &Path,
     path: &str,
@@ -62,7 +64,7 @@ pub async fn long_post<A: DeserializeOwned>(
     exchange(socket, Method::POST, path, Some(body), limit).await
 }
 
-/// Asks for text; the answer is not looked into.
+/// Sends a GET request and returns the response as unparsed text.
 pub async fn request_text(socket: &Path, path: &str) -> Result<String, LinkError> {
     let work = async {
         let bytes = read_all(send(socket, Method::GET, path, None::<&()>).await?).await?;
@@ -74,7 +76,8 @@ pub async fn request_text(socket: &Path, path: &str) -> Result<String, LinkError
     }
 }
 
-/// Sends a large body as it comes, for example a file, and returns the JSON answer. `patience`: for all of it.
+/// Streams a large body, such as a file, and returns the JSON response. `limit` is the timeout for the whole
+/// request.
 pub async fn upload<A, B>(socket: &Path, path: &str, body: B, patience: Duration) -> Result<A, LinkError>
 where
     A: DeserializeOwned,
@@ -92,7 +95,7 @@ where
     }
 }
 
-/// A file as a body, read as it goes.
+/// Wraps a file as a streaming request body.
 pub fn file_body(file: tokio::fs::File) -> impl Body<Data = Bytes, Error = std::io::Error> + Send + Unpin {
     use futures_util::TryStreamExt;
     http_body_util::StreamBody::new(tokio_util::io::ReaderStream::new(file).map_ok(Frame::data))
@@ -117,7 +120,7 @@ pub(crate) async fn exchange<A: DeserializeOwned>(
     }
 }
 
-/// Opens an answer that goes on (the watch stream); a refusal is read and returned as an error.
+/// Opens a streaming response, such as the watch stream. An error response is read and returned as an error.
 pub(crate) async fn open(socket: &Path, path: &str) -> Result<Response<Incoming>, LinkError> {
     match timeout(EXCHANGE, send(socket, Method::GET, path, None::<&()>)).await {
         Ok(response) => response,
@@ -152,10 +155,10 @@ where
         .await
         .map_err(|source| LinkError::Connect { path: socket.to_path_buf(), source })?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-    // Ends by itself when the sender and the answer are dropped.
+    // The task ends when the sender and the response are dropped.
     tokio::spawn(async move {
         if let Err(e) = connection.await {
-            tracing::debug!(error = %e, "connection to the node agent ended");
+            tracing::debug!(error = %e, "connection to the node daemon closed");
         }
     });
     let request = Request::builder()
@@ -188,7 +191,7 @@ async fn read_all(response: Response<Incoming>) -> Result<Bytes, LinkError> {
     }
 }
 
-#[allow(clippy::needless_pass_by_value)] // the shape that map_err wants
+#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value
 fn broken(e: hyper::Error) -> LinkError {
     LinkError::Broken(e.to_string())
 }

@@ -1,9 +1,9 @@
-//! The contract between a node agent and the server processes of its node: the plain types of the watch stream, and
-//! the client that obeys them.
+//! The API between a node daemon and the services on its node: the message types and the client.
 //!
-//! A server asks the local socket `node.sock` (HTTP/1.1, JSON) for its orders: until when it may act, in which
-//! session, which shards it owns, where the database is. Silence past the deadline means stop.
-//! Invariant: nothing here knows Raft, SQL or monitoring rules; both sides may use it without knowing each other.
+//! A service connects to the local socket `node.sock` (HTTP/1.1, JSON) to learn until when it may act, in
+//! which session, which shards it owns and where the database is. If no update arrives before the lease
+//! expires, the service must stop acting. Invariant: this crate knows nothing about Raft, SQL or monitoring
+//! rules, so both sides can use it without depending on each other.
 
 mod both;
 mod client;

@@ -1,8 +1,8 @@
-//! How much a process logs, for a while: an operator's order on its way from the node agent to the log itself.
+//! Temporary log level overrides, passed from the node daemon to a process's logger.
 //!
-//! The order comes with every line of the watch stream while it stands; the process returns to what it was started
-//! with when its time is over, also without a node agent. As the log of a process is one, so is what is wanted of it:
-//! [`wanted`] is the same for all parts of the process.
+//! While an override is active, every line of the watch stream carries it. When it expires, the process
+//! reverts to its startup level, even without the daemon. A process has one logger, so the override is
+//! global: [`subscribe`] returns the same value everywhere in the process.
 
 use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
@@ -10,23 +10,23 @@ use tokio::sync::watch;
 
 use crate::boottime_ms;
 
-/// Longest directives.
+/// Maximum length of the directives, in bytes.
 pub const LONGEST: usize = 500;
-/// Longest time of an order.
+/// Maximum duration of an override, in seconds.
 pub const LONGEST_S: u64 = 24 * 3600;
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// What a process should log until a time.
+/// Log directives that apply until a deadline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogOrder {
-    /// Directives that passed [`check`].
+    /// Directives accepted by [`validate`].
     pub directives: String,
-    /// `CLOCK_BOOTTIME` in milliseconds at which the process returns to what it was started with.
+    /// `CLOCK_BOOTTIME` in milliseconds at which the process reverts to its startup level.
     pub until_boot_ms: i64,
 }
 
 impl LogOrder {
-    /// Milliseconds that it still stands; 0 = it is over.
+    /// Returns the remaining time in milliseconds, or 0 if the override has expired.
     pub fn ms_left(&self) -> u64 {
         u64::try_from(self.until_boot_ms.saturating_sub(boottime_ms())).unwrap_or(0)
     }
@@ -34,12 +34,12 @@ impl LogOrder {
 
 static WANTED: LazyLock<watch::Sender<Option<LogOrder>>> = LazyLock::new(watch::Sender::default);
 
-/// What is wanted of this process's log; `None` = what it was started with.
+/// Subscribes to this process's override; `None` means the startup level.
 pub fn wanted() -> watch::Receiver<Option<LogOrder>> {
     WANTED.subscribe()
 }
 
-/// Says what is wanted of this process's log.
+/// Sets or clears this process's override.
 pub fn want(order: Option<LogOrder>) {
     WANTED.send_if_modified(|held| {
         let changed = *held != order;
@@ -48,14 +48,14 @@ pub fn want(order: Option<LogOrder>) {
     });
 }
 
-/// PURE: whether these are directives: `LEVEL` or `TARGET=LEVEL`, several with commas. A word that is no level is
-/// refused: the library that reads directives would take a mistyped level for a target, and log all of it.
+/// Validates comma-separated directives of the form `LEVEL` or `TARGET=LEVEL`. Unknown levels are rejected,
+/// because the log filter would treat a mistyped level as a target and enable all logging for it.
 ///
 /// # Errors
-/// What is wrong, and what it should be.
+/// If the directives are too long or invalid. The message describes the expected format.
 pub fn check(directives: &str) -> Result<(), String> {
     if directives.len() > LONGEST {
-        return Err(format!("log directives have at most {LONGEST} bytes, not {}", directives.len()));
+        return Err(format!("log directives must be at most {LONGEST} bytes long, but {} were given", directives.len()));
     }
     let levels = LEVELS.join(", ");
     for part in directives.split(',').map(str::trim) {
@@ -64,8 +64,8 @@ pub fn check(directives: &str) -> Result<(), String> {
         let said: String = part.chars().take(64).flat_map(char::escape_default).collect();
         if !LEVELS.contains(&level) {
             return Err(format!(
-                "{said:?} is no log directive: write a level ({levels}) or TARGET=LEVEL, e.g. debug or \
-                 elpis_probe=trace,openraft=info"
+                "{said:?} is not a valid log directive; use a level ({levels}) or TARGET=LEVEL, e.g. \
+                 debug or elpis_probe=trace,openraft=info"
             ));
         }
         let is_path = |target: &str| {
@@ -73,7 +73,7 @@ pub fn check(directives: &str) -> Result<(), String> {
         };
         if target.is_some_and(|target| !is_path(target)) {
             return Err(format!(
-                "{said:?} names no target: it is a path of the code, e.g. elpis_data_server::network"
+                "{said:?} has an invalid target; use a module path, e.g. elpis_data_server::network"
             ));
         }
     }
@@ -95,7 +95,7 @@ mod tests {
             ["", "noisy", "DEBUG", "elpis_probe", "elpis[x{a=1}]=debug", "=debug", "info,,debug", "a b=info"]
         {
             let why = check(bad).unwrap_err();
-            assert!(why.contains("no log directive") || why.contains("names no target"), "{bad}: {why}");
+            assert!(why.contains("not a valid log directive") || why.contains("invalid target"), "{bad}: {why}");
         }
         assert!(check(&"a=info,".repeat(100)).unwrap_err().contains("at most"));
         assert!(!check("\u{1b}[2J=info").unwrap_err().contains('\u{1b}'));

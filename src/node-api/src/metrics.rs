@@ -1,12 +1,13 @@
-//! Load and health figures of the services. They travel with heartbeats and lease renewals into the cluster status.
+//! Load and health metrics of the services. Heartbeats and lease renewals carry them into the cluster status.
 
 use serde::{Deserialize, Serialize};
 
-/// What a service measures about itself. `None` = it does not measure this, or has not done so yet.
+/// Metrics that a service reports about itself. A field is `None` if the service does not measure it or has
+/// no value yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceMetrics {
-    /// Tasks that it runs concurrently at most.
+    /// Maximum number of concurrent tasks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<u32>,
     /// Reports in the spool, or checks that are running or not stored yet.
@@ -18,10 +19,10 @@ pub struct ServiceMetrics {
     /// Database writes that failed since the process started, not counting those during a failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_errors: Option<u64>,
-    /// Free and total bytes of the disk that it writes to.
+    /// Free and total bytes of the disk that the service writes to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<(u64, u64)>,
-    /// When its TLS certificate expires, Unix seconds.
+    /// Expiry of the service's TLS certificate, in Unix seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<i64>,
 }
@@ -30,9 +31,9 @@ pub struct ServiceMetrics {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceHealth {
-    /// Seconds since it registered with the node daemon.
+    /// Seconds since the service registered with the node daemon.
     pub uptime_s: i64,
-    /// Why it cannot work although it runs; empty if it can.
+    /// Reason why the running service is unhealthy; empty if it is healthy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
     pub metrics: ServiceMetrics,

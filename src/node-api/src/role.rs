@@ -1,34 +1,35 @@
-//! The roles of server processes, and what a node has to know of each. A new one is a line here.
+//! Service roles and their properties. A new role is added as a line in the `roles!` table.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// What a node has to know of a role.
+/// The properties of a role that the node daemon needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Duty {
-    /// Name as on the command line, in fence rows and in status. Its user and its unit are `elpis-` and this.
+    /// Name used on the command line, in fence rows and in the status. The service's user and systemd unit
+    /// are named `elpis-<name>`.
     pub name: &'static str,
-    /// Without it the node should own no shards.
+    /// Whether the node needs this service to own shards.
     pub bears_shards: bool,
-    /// It works on shards, and has to release them before another node gets them.
+    /// Whether the service processes shards and must release them before they move to another node.
     pub releases_shards: bool,
-    /// Without it the node can run no checks.
+    /// Whether the node needs this service to run checks.
     pub probes: bool,
-    /// End of the name of its database account; `None` = it has none.
+    /// Suffix of the role's database account name; `None` if it has no account.
     pub account: Option<&'static str>,
 }
 
 macro_rules! roles {
     ($($(#[$doc:meta])* $role:ident = $name:literal, bears: $bears:literal, releases: $releases:literal, probes: $probes:literal, account: $account:expr;)*) => {
-        /// What a server process is.
+        /// The role of a service process.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Role { $($(#[$doc])* $role,)* }
 
         impl Role {
-            /// What a node has to know of it.
+            /// Returns the role's properties.
             #[must_use]
             pub fn duty(self) -> Duty {
                 match self {
@@ -46,19 +47,20 @@ macro_rules! roles {
 }
 
 roles! {
-    /// Takes agents' files, keeps the spool, and is the way to other nodes' judges.
+    /// Receives agent reports, maintains the spool, and relays connections to other nodes' data servers.
     TentacleServer = "tentacle-server", bears: true, releases: false, probes: true, account: None;
-    /// Judges what comes in of agents and modules, and stores it.
+    /// Evaluates and stores the data of agents and modules.
     DataServer = "data-server", bears: true, releases: true, probes: false, account: Some("data");
-    /// Runs network checks, of any shard: two nodes that run the same ones for a moment do no harm, so it releases none.
+    /// Runs network checks for any shard. It releases no shards, because two nodes may safely run the same
+    /// check for a moment.
     NetworkServer = "network-server", bears: false, releases: false, probes: true, account: Some("network");
-    /// Web pages and the API.
+    /// Serves the web pages and the API.
     Console = "console", bears: false, releases: false, probes: false, account: Some("console");
-    /// The way of all others to the database's primary.
+    /// The database proxy, through which the other services reach the primary.
     DbGate = "db-gate", bears: true, releases: false, probes: false, account: None;
-    /// Holds virtual addresses.
+    /// The VIP manager, which holds virtual IPs.
     AddressKeeper = "address-keeper", bears: false, releases: false, probes: false, account: None;
-    /// Runs what runs once in the cluster.
+    /// Runs the cluster's singleton jobs.
     Worker = "worker", bears: false, releases: false, probes: false, account: Some("worker");
 }
 
@@ -74,28 +76,28 @@ impl Role {
         Role::AddressKeeper,
     ];
 
-    /// Those that a node can be told to do without while it runs.
+    /// The roles that can be disabled on a running node.
     pub const SWITCHED: [Role; 3] = [Role::DataServer, Role::NetworkServer, Role::Console];
 
-    /// Its name.
+    /// Returns the role's name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         self.duty().name
     }
 
-    /// Those with a database account.
+    /// Returns the roles that have a database account.
     pub fn with_account() -> impl Iterator<Item = Role> {
         Role::ALL.into_iter().filter(|role| role.duty().account.is_some())
     }
 }
 
-/// What a person wants a node to do, as a list of words with commas between them: `all`, `none` or names of
-/// [`Role::SWITCHED`], and `database` or `no-database`.
+/// The roles that an operator selects for a node, written as a comma-separated list: `all`, `none` or names
+/// from [`Role::SWITCHABLE`], plus `database` or `no-database`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chosen {
-    /// What it has of [`Role::SWITCHED`].
+    /// The enabled roles, a subset of [`Role::SWITCHABLE`].
     pub roles: BTreeSet<Role>,
-    /// Whether it keeps a copy of the database, where the nodes run one; `None` = as before.
+    /// Whether the node runs a replica of the managed database; `None` leaves this unchanged.
     pub copy: Option<bool>,
 }
 
@@ -103,7 +105,7 @@ const COPY: &str = "database";
 const NO_COPY: &str = "no-database";
 
 impl Chosen {
-    /// It does all that a node can do, as every node does of itself.
+    /// Returns whether everything is enabled, which is the default for a node.
     #[must_use]
     pub fn is_all(&self) -> bool {
         self.copy != Some(false) && self.roles.len() == Role::SWITCHED.len()
@@ -119,7 +121,8 @@ impl FromStr for Chosen {
             known.ok_or_else(|| {
                 let name: String = name.chars().take(64).collect();
                 let names = Role::SWITCHED.map(Role::as_str).join(", ");
-                format!("{name:?} is no role to choose: there are {names}, all, none, {COPY} and {NO_COPY}")
+                format!("{name:?} is not a selectable role; choose from {names}, all, none, {COPY} and \
+                 {NO_COPY}")
             })
         };
         let (copies, names): (Vec<&str>, Vec<&str>) =
@@ -128,7 +131,7 @@ impl FromStr for Chosen {
             [] if names == ["all"] => Some(true),
             [] => None,
             [one] => Some(one == COPY),
-            _ => return Err(format!("{COPY} or {NO_COPY}: only one of them")),
+            _ => return Err(format!("specify only one of {COPY} and {NO_COPY}")),
         };
         let roles = match names[..] {
             [] | ["all"] => Role::SWITCHED.into(),
@@ -183,7 +186,7 @@ mod tests {
         }
         for text in ["", "db-gate", "console,", "all,console"] {
             let why = text.parse::<Chosen>().unwrap_err();
-            assert!(why.contains("there are data-server, network-server, console"), "{text}");
+            assert!(why.contains("choose from data-server, network-server, console"), "{text}");
         }
     }
 }

@@ -1,6 +1,7 @@
-//! What this process is doing, in a sentence for whoever looks after it on its machine: `systemctl status` shows it.
+//! A one-line description of what this process is doing, shown by `systemctl status`.
 //!
-//! As a process is one, so is its sentence: the part that knows says it, and the program passes on what [`said`] holds.
+//! The text is global to the process. Any component may set it, and the main program forwards the value from
+//! [`subscribe`] to systemd.
 
 use std::sync::LazyLock;
 use tokio::sync::watch;
@@ -8,16 +9,16 @@ use tokio::sync::watch;
 use crate::Role;
 use crate::types::{Map, NodeId, SHARDS};
 
-pub(crate) const WAITS: &str = "waits for the node agent";
+pub(crate) const WAITS: &str = "waiting for the node daemon";
 
 static SAID: LazyLock<watch::Sender<String>> = LazyLock::new(watch::Sender::default);
 
-/// What this process is doing; empty = nobody said it yet.
+/// Subscribes to this process's status text, which is empty until it is first set.
 pub fn said() -> watch::Receiver<String> {
     SAID.subscribe()
 }
 
-/// Says what this process is doing.
+/// Sets this process's status text.
 pub fn say(text: String) {
     SAID.send_if_modified(|held| {
         let changed = *held != text;
@@ -26,10 +27,11 @@ pub fn say(text: String) {
     });
 }
 
-/// PURE: what the server of this role on node `me` is doing, as its link has it; `unfit` = why it cannot work.
+/// Returns the status text of the service with this role on node `me`. `health_error` is empty if the service
+/// is healthy.
 pub(crate) fn of_server(role: Role, me: NodeId, map: &Map, leased: bool, unfit: &str) -> String {
     if !unfit.is_empty() {
-        return format!("cannot work: {unfit}");
+        return format!("unhealthy: {unfit}");
     }
     let busy = match role {
         Role::DataServer => !map.owned(me).is_empty(),
@@ -37,42 +39,42 @@ pub(crate) fn of_server(role: Role, me: NodeId, map: &Map, leased: bool, unfit: 
         _ => false,
     };
     if !busy && !map.has_role(me, role) {
-        return "rests: its role is switched off on this node".to_owned();
+        return "idle: the role is disabled on this node".to_owned();
     }
     match role {
         Role::DataServer | Role::NetworkServer | Role::AddressKeeper | Role::Worker if !leased => {
-            "waits: this node holds no lease".to_owned()
+            "waiting: this node has no lease".to_owned()
         }
         Role::DataServer => {
-            format!("works, owns {} of {} shards", grouped(map.owned(me).len()), grouped(SHARDS))
+            format!("running, owns {} of {} shards", grouped(map.owned(me).len()), grouped(SHARDS))
         }
         Role::NetworkServer => {
             let shards = grouped(map.probed(me).len());
-            format!("works, runs the checks of {shards} of {} shards", grouped(SHARDS))
+            format!("running checks for {shards} of {} shards", grouped(SHARDS))
         }
         Role::AddressKeeper => match map.addresses(me).collect::<Vec<_>>().join(", ") {
-            none if none.is_empty() => "works, has no address to hold".to_owned(),
-            addresses => format!("works, holds {addresses}"),
+            none if none.is_empty() => "running, no virtual IP assigned".to_owned(),
+            addresses => format!("running, holds {addresses}"),
         },
         Role::Worker => match map.work(me).map(|(name, _)| name).collect::<Vec<_>>().join(", ") {
-            none if none.is_empty() => "works, has no job to run".to_owned(),
-            jobs => format!("works, has the jobs {jobs}"),
+            none if none.is_empty() => "running, no jobs assigned".to_owned(),
+            jobs => format!("running, jobs: {jobs}"),
         },
         Role::DbGate => match &map.database {
             Some(database) if database.mode == "endpoint" => {
-                "rests: the database is outside the nodes".to_owned()
+                "idle: the database is external".to_owned()
             }
             database => database.as_ref().and_then(|database| map.nodes.get(&database.primary)).map_or_else(
-                || "waits: the database has no primary".to_owned(),
-                |node| format!("works, the database's primary is on {}", node.name),
+                || "waiting: the database has no primary".to_owned(),
+                |node| format!("running, database primary is on {}", node.name),
             ),
         },
-        Role::TentacleServer | Role::Console if !leased => "works, but this node holds no lease".to_owned(),
-        Role::TentacleServer | Role::Console => "works".to_owned(),
+        Role::TentacleServer | Role::Console if !leased => "running, but this node has no lease".to_owned(),
+        Role::TentacleServer | Role::Console => "running".to_owned(),
     }
 }
 
-/// PURE: `4,096`.
+/// Formats a number with a thousands separator, such as `4,096`.
 fn grouped(number: usize) -> String {
     match number {
         ..1000 => number.to_string(),
@@ -91,46 +93,46 @@ mod tests {
         map.shards[..1367].fill(Owner { node: 1, epoch: 1 });
         map.moves.push(Move { shard: 0, from: 1, to: 2, epoch: 2 });
         let said = |role, map: &Map, leased| of_server(role, 1, map, leased, "");
-        assert_eq!(said(Role::DataServer, &map, true), "works, owns 1,366 of 4,096 shards");
+        assert_eq!(said(Role::DataServer, &map, true), "running, owns 1,366 of 4,096 shards");
         map.probers.insert(9, Owner { node: 2, epoch: 1 });
-        let probes = "works, runs the checks of 1,366 of 4,096 shards";
+        let probes = "running checks for 1,366 of 4,096 shards";
         assert_eq!(said(Role::NetworkServer, &map, true), probes);
         let mut off = map.clone();
         off.off.insert(1, Role::SWITCHED.into());
         assert_eq!(
             said(Role::DataServer, &off, true),
-            "works, owns 1,366 of 4,096 shards",
-            "until they are gone"
+            "running, owns 1,366 of 4,096 shards",
+            "a disabled role runs until its shards have moved"
         );
-        let rests = "rests: its role is switched off on this node";
+        let rests = "idle: the role is disabled on this node";
         assert_eq!(said(Role::Console, &off, true), rests);
         off.shards.fill(Owner { node: 2, epoch: 1 });
         assert_eq!(
             (said(Role::DataServer, &off, true), said(Role::NetworkServer, &off, true)),
             (rests.into(), rests.into())
         );
-        assert_eq!(said(Role::DataServer, &map, false), "waits: this node holds no lease");
-        assert_eq!(said(Role::Console, &map, true), "works");
-        assert_eq!(said(Role::TentacleServer, &map, false), "works, but this node holds no lease");
-        let why = "the database does not answer";
-        assert_eq!(of_server(Role::DataServer, 1, &map, true, why), format!("cannot work: {why}"));
+        assert_eq!(said(Role::DataServer, &map, false), "waiting: this node has no lease");
+        assert_eq!(said(Role::Console, &map, true), "running");
+        assert_eq!(said(Role::TentacleServer, &map, false), "running, but this node has no lease");
+        let why = "the database is not responding";
+        assert_eq!(of_server(Role::DataServer, 1, &map, true, why), format!("unhealthy: {why}"));
 
-        assert_eq!(said(Role::AddressKeeper, &map, true), "works, has no address to hold");
+        assert_eq!(said(Role::AddressKeeper, &map, true), "running, no virtual IP assigned");
         for (address, node) in [("10.0.0.50", 1), ("10.0.0.51", 2), ("10.0.0.52", 1)] {
             map.jobs.insert(format!("{}{address}", crate::ADDRESS_JOB), Job { node, epoch: 1 });
         }
-        assert_eq!(said(Role::AddressKeeper, &map, true), "works, holds 10.0.0.50, 10.0.0.52");
-        assert_eq!(said(Role::AddressKeeper, &map, false), "waits: this node holds no lease");
+        assert_eq!(said(Role::AddressKeeper, &map, true), "running, holds 10.0.0.50, 10.0.0.52");
+        assert_eq!(said(Role::AddressKeeper, &map, false), "waiting: this node has no lease");
 
-        assert_eq!(said(Role::Worker, &map, true), "works, has no job to run");
+        assert_eq!(said(Role::Worker, &map, true), "running, no jobs assigned");
         map.jobs.insert("purge".into(), Job { node: 1, epoch: 1 });
-        assert_eq!(said(Role::Worker, &map, true), "works, has the jobs purge");
+        assert_eq!(said(Role::Worker, &map, true), "running, jobs: purge");
     }
 
     #[test]
     fn the_gate_names_the_primary() {
         let mut map = Map::default();
-        assert_eq!(of_server(Role::DbGate, 1, &map, true, ""), "waits: the database has no primary");
+        assert_eq!(of_server(Role::DbGate, 1, &map, true, ""), "waiting: the database has no primary");
         let node = Node {
             name: "north".into(),
             session: 1,
@@ -149,8 +151,8 @@ mod tests {
             ready: true,
             primary: 2,
         });
-        assert_eq!(of_server(Role::DbGate, 1, &map, false, ""), "works, the database's primary is on north");
+        assert_eq!(of_server(Role::DbGate, 1, &map, false, ""), "running, database primary is on north");
         map.database.as_mut().unwrap().mode = "endpoint".into();
-        assert_eq!(of_server(Role::DbGate, 1, &map, true, ""), "rests: the database is outside the nodes");
+        assert_eq!(of_server(Role::DbGate, 1, &map, true, ""), "idle: the database is external");
     }
 }

@@ -1,4 +1,4 @@
-//! Plain types of `node.sock`. Every body carries [`VERSION`].
+//! Message types of `node.sock`. Every body carries [`VERSION`].
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,26 +6,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::log::LogOrder;
 use crate::{DatabaseKind, Role, ServiceMetrics};
 
-/// Version of every body on `node.sock`; a peer with another one is refused with both numbers named.
+/// Protocol version of `node.sock`. A peer with a different version is rejected with an error that states
+/// both versions.
 pub const VERSION: u32 = 1;
 
-/// Number of shards: the first 12 bits of MD5(agent name).
+/// Number of shards. An agent's shard is the first 12 bits of the MD5 of its name.
 pub const SHARDS: usize = 4096;
 
-/// Id of a node: the Raft log index of the entry that admitted it; never used again.
+/// ID of a node: the Raft log index of the entry that admitted it. IDs are never reused.
 pub type NodeId = u64;
 
-/// `POST /v1/hello`: a process registers; the answer is its [`Welcome`].
+/// Body of `POST /v1/hello`, which registers a process. The response is a [`Welcome`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Hello {
     pub version: u32,
     pub role: Role,
     pub pid: u32,
-    /// Set when the process registers again after its node agent restarted: it keeps its incarnation.
+    /// Set when the process registers again after a daemon restart, so that it keeps its incarnation.
     pub incarnation: Option<u64>,
 }
 
-/// Answer to [`Hello`].
+/// Response to [`Hello`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Welcome {
     pub version: u32,
@@ -33,106 +34,112 @@ pub struct Welcome {
     pub generation: u64,
     pub node: NodeId,
     pub name: String,
-    /// Counter kept on the node's disk, raised at each start of a process.
+    /// Counter persisted on the node's disk and incremented for each new process of a role.
     pub incarnation: u64,
 }
 
 /// One line of `GET /v1/watch?role=R&incarnation=I` (newline-delimited JSON). The first line carries the map;
-/// later ones only when it changed. A line comes at each lease renewal and at each change.
+/// later lines carry it only if it changed. A line is sent on every lease renewal and every change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Frame {
     pub version: u32,
     pub lease: Lease,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub map: Option<Map>,
-    /// What an operator wants of the process's log, while that stands.
+    /// The process's log level override, while it is active.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<LogOrder>,
-    /// For the database gate alone; `None` = as before.
+    /// Traffic settings for the main database, sent only to the database proxy; `None` means unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<Traffic>,
-    /// The same of the history database.
+    /// Traffic settings for the history database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_traffic: Option<Traffic>,
 }
 
-/// What the database gate of a node lets through.
+/// The connections that a node's database proxy allows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
-    /// Grows with every change; [`TrafficDone`] names it.
+    /// Sequence number, which increases with every change and is echoed in [`TrafficAck`].
     pub number: u64,
-    /// Epoch of the database in which this node's own server takes statements; `None` = it takes none.
+    /// Database epoch in which the local server accepts statements; `None` if it accepts none.
     pub serve: Option<u64>,
-    /// The node from which this node's server may replicate; `None` = from none: what is open is cut.
+    /// The node from which the local server may replicate. `None` forbids replication and closes open
+    /// connections.
     pub source: Option<NodeId>,
-    /// Nodes that may not replicate from this node's server; what they have open is cut.
+    /// Nodes that must not replicate from the local server. Their open connections are closed.
     pub refuse: std::collections::BTreeSet<NodeId>,
-    /// Pause before each statement that this node's server takes, milliseconds: replicas are behind.
+    /// Delay before each statement on the local server, in milliseconds. Throttles writes while replicas lag.
     #[serde(default)]
     pub slow_ms: u32,
 }
 
-/// `POST /v1/traffic`: the gate lets through what this order says, and nothing else any more.
+/// Body of `POST /v1/traffic`: confirms that the proxy now allows only the traffic of the given command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficDone {
     pub version: u32,
     pub incarnation: u64,
     pub number: u64,
-    /// Port on the loopback at which this node's server reaches the source.
+    /// Loopback port on which the local server reaches its replication source.
     pub replication_port: u16,
-    /// Whose order it was.
+    /// The database that the command was for.
     #[serde(default)]
     pub database: DatabaseKind,
 }
 
-/// The right to act.
+/// A node's time-limited permission to act.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Session of this node; a write with another one is refused by the fence.
+    /// This node's session. The fence rejects writes with a different session.
     pub session: u64,
-    /// `CLOCK_BOOTTIME` in milliseconds until which probes may leave and transactions may commit; 0 = no lease.
+    /// `CLOCK_BOOTTIME` in milliseconds until which probes may be sent and transactions committed; 0 if there
+    /// is no lease.
     pub until_boot_ms: i64,
-    /// Cluster time in Unix milliseconds = `CLOCK_BOOTTIME` milliseconds + this.
+    /// Offset to add to `CLOCK_BOOTTIME` to get cluster time in Unix milliseconds.
     pub cluster_offset_ms: i64,
-    /// Raft term and master as this node knows them.
+    /// The current Raft term as known to this node.
     pub term: u64,
     pub master: Option<NodeId>,
-    /// The lowest [`LEVEL`] of the cluster's programs; 0 = one is older than levels, or the master has not said yet.
+    /// The lowest [`COMPATIBILITY_LEVEL`] in the cluster; 0 if a node predates compatibility levels or the
+    /// master has not reported it yet.
     #[serde(default)]
     pub level: u16,
 }
 
-/// Up to which way of storing things this program can read, where an older one would read something wrong.
-/// 1: the last values of modules in rows of their agents. 2: a second group of database servers in the cluster's state.
-/// 3: [`SELF_MONITORING_LEVEL`]; also reads alert rules with `at least`, `at most` and aggregate conditions.
+/// Compatibility level of this version: the newest storage format that it can read and that older versions
+/// would misread.
+///
+/// 1. The latest values of modules are stored in their agents' rows.
+/// 2. The cluster state may contain a second database group.
+/// 3. [`SELF_MONITORING_LEVEL`], and alert rules with `at least`, `at most` and aggregate conditions.
 pub const LEVEL: u16 = 3;
 
 /// From this level on, services report metrics and data servers accept the reports of the built-in agent.
 pub const SELF_MONITORING_LEVEL: u16 = 3;
 
-/// Who is there, who owns what, where the database is.
+/// The cluster map: nodes, shard and job assignments, and database locations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Map {
-    /// Grows with every change (the Raft index it was made from).
+    /// The Raft index that the map was built from, which increases with every change.
     pub revision: u64,
     pub nodes: BTreeMap<NodeId, Node>,
-    /// Owner and epoch of each of the [`SHARDS`]; owner 0 = none.
+    /// Owner and epoch of each of the [`SHARDS`]; node 0 means unowned.
     pub shards: Vec<Owner>,
-    /// Planned moves under way.
+    /// Planned moves in progress.
     pub moves: Vec<Move>,
-    /// Shards whose checks another node runs than the owner, and with which epoch.
+    /// Prober and epoch of each shard whose checks run on a node other than its owner.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub probers: BTreeMap<u16, Owner>,
-    /// Roles that are switched off, by node.
+    /// Disabled roles, by node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub off: BTreeMap<NodeId, BTreeSet<Role>>,
     pub database: Option<Database>,
-    /// The history database, where the nodes run one.
+    /// The managed history database, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Database>,
     /// Singleton jobs by name.
     pub jobs: BTreeMap<String, Job>,
-    /// Raised by every change of cluster-wide settings.
+    /// Increases with every change of cluster-wide settings.
     pub config_revision: u64,
     /// The cluster's name. Empty if the node daemon is of an earlier release.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -143,7 +150,8 @@ pub struct Map {
 }
 
 impl Map {
-    /// The URL under which people reach the console: a virtual IP, or else a live node that runs it, `preferred` first.
+    /// Returns the console's URL for users: a virtual IP, or else a live node that runs a console, trying
+    /// `preferred` first.
     pub fn console_url(&self, preferred: NodeId) -> Option<String> {
         if let Some(ip) = self.jobs.keys().find_map(|job| job.strip_prefix(ADDRESS_JOB)) {
             return Some(if ip.contains(':') { format!("https://[{ip}]") } else { format!("https://{ip}") });
@@ -156,20 +164,20 @@ impl Map {
         Some(format!("https://{}", address.strip_suffix(":443").unwrap_or(address)))
     }
 
-    /// Virtual addresses that `node` is to hold, as `10.0.0.50`.
+    /// Returns the virtual IPs assigned to `node`, such as `10.0.0.50`.
     pub fn addresses(&self, node: NodeId) -> impl Iterator<Item = &str> {
         let held = self.jobs.iter().filter(move |(_, job)| job.node == node);
         held.filter_map(|(name, _)| name.strip_prefix(ADDRESS_JOB))
     }
 
-    /// What the worker of `node` is to run: names and epochs.
+    /// Returns the names and epochs of the jobs assigned to the worker of `node`.
     pub fn work(&self, node: NodeId) -> impl Iterator<Item = (&str, u64)> {
         let held =
             self.jobs.iter().filter(move |(name, job)| job.node == node && !name.starts_with(ADDRESS_JOB));
         held.map(|(name, job)| (name.as_str(), job.epoch))
     }
 
-    /// Shards (with their epochs) that `node` owns and is not giving away.
+    /// Returns the shards that `node` owns and is not releasing, with their epochs.
     pub fn owned(&self, node: NodeId) -> Vec<(u16, u64)> {
         let leaving: std::collections::BTreeSet<u16> =
             self.moves.iter().filter(|m| m.from == node).map(|m| m.shard).collect();
@@ -180,7 +188,7 @@ impl Map {
             .collect()
     }
 
-    /// Shards whose checks `node` runs, with the owner, who judges what it finds.
+    /// Returns the shards whose checks `node` runs, each with the owner that evaluates the results.
     pub fn probed(&self, node: NodeId) -> Vec<(u16, Owner)> {
         (0u16..)
             .zip(&self.shards)
@@ -189,29 +197,30 @@ impl Map {
             .collect()
     }
 
-    /// Whether the node has this role by order: not whether it was started with it.
+    /// Returns whether the role is enabled for the node in the cluster state, regardless of whether the node
+    /// was started with it.
     pub fn has_role(&self, node: NodeId, role: Role) -> bool {
         !self.off.get(&node).is_some_and(|off| off.contains(&role))
     }
 
-    /// Shards that `node` has to stop, flush and acknowledge, with the epochs of their moves.
+    /// Returns the shards that `node` must stop, flush and acknowledge, with the epochs of their moves.
     pub fn releasing(&self, node: NodeId) -> Vec<(u16, u64)> {
         self.moves.iter().filter(|m| m.from == node).map(|m| (m.shard, m.epoch)).collect()
     }
 }
 
-/// A node as its peers' servers see it.
+/// A node as seen by the services of other nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     pub name: String,
     pub session: u64,
-    /// Not declared dead, not removed.
+    /// Whether the node is neither declared dead nor removed.
     pub live: bool,
-    /// Address (`host:port`) of its spool port (mTLS, between nodes); empty = none.
+    /// Address (`host:port`) of the node's spool port (mTLS, between nodes); empty if it has none.
     pub spool_address: String,
-    /// SHA-256 of its public key (SPKI), hex: the pin of every connection to it.
+    /// Hex SHA-256 of the node's public key (SPKI), which is pinned in every connection to it.
     pub spki: String,
-    /// Address (`host:port`) of its database gate (mTLS, between nodes); empty = none.
+    /// Address (`host:port`) of the node's database proxy (mTLS, between nodes); empty if it has none.
     #[serde(default)]
     pub gate_address: String,
 }
@@ -223,29 +232,29 @@ pub struct Owner {
     pub epoch: u64,
 }
 
-/// A planned move: `from` stops, flushes and acknowledges; then `to` owns the shard with `epoch`.
+/// A planned shard move: `from` stops, flushes and acknowledges, and then `to` owns the shard with `epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub shard: u16,
     pub from: NodeId,
     pub to: NodeId,
-    /// The epoch that `to` will own; an acknowledgement names it.
+    /// The epoch with which `to` will own the shard. The acknowledgement refers to it.
     pub epoch: u64,
 }
 
-/// Where the database is and how to get in.
+/// Location of a database and the credentials for it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Database {
-    /// Pools close all connections when this moves.
+    /// Connection pools close all connections when this changes.
     pub epoch: u64,
-    /// `mysql://…` without credentials, `?socket=/path` for a unix socket.
+    /// A `mysql://…` URL without credentials, with `?socket=/path` for a Unix socket.
     pub url: String,
-    /// Account of this node and role.
+    /// Database account of this node and role.
     pub user: String,
     pub password: String,
-    /// `endpoint` (one database outside the nodes) or `managed` (the nodes run it).
+    /// `endpoint` (an external database) or `managed` (it runs on the nodes).
     pub mode: String,
-    /// True once the schema is there and the accounts are made.
+    /// True once the schema and the accounts exist.
     pub ready: bool,
     /// The node whose server is the primary; 0 in mode `endpoint`.
     #[serde(default)]
@@ -264,7 +273,7 @@ impl std::fmt::Debug for Database {
     }
 }
 
-/// Before the address, in the name of the job to hold it: `address/10.0.0.50`.
+/// Prefix of the name of a job that holds a virtual IP, as in `address/10.0.0.50`.
 pub const ADDRESS_JOB: &str = "address/";
 
 /// A singleton job: the worker of `node` runs it, under fence row `job/<name>` with `epoch` as its session.
@@ -274,24 +283,26 @@ pub struct Job {
     pub epoch: u64,
 }
 
-/// `POST /v1/heartbeat`, every 500 ms: two seconds without one and the node agent kills the process.
+/// Body of `POST /v1/heartbeat`, sent every 500 ms. After two seconds without one, the node daemon kills the
+/// process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub version: u32,
     pub role: Option<Role>,
     pub incarnation: u64,
-    /// Must grow while there is work: a loop that stands still shows here.
+    /// Progress counter. It must increase while there is work, so that a stalled loop is visible.
     pub progress: u64,
-    /// Empty = fit; else what is wrong (database path, spool disk). Three seconds of it move the node's shards away.
+    /// Reason why the service is unhealthy, such as an unreachable database or a full spool disk; empty if it
+    /// is healthy. After three seconds, the node's shards are moved away.
     pub unfit: String,
-    /// Cluster time in Unix milliseconds of the last transaction that stored results, 0 = none yet, with the epoch's
-    /// map revision it was stored under: the failover timeline is measured with it.
+    /// Cluster time, in Unix milliseconds, of the last transaction that stored results; 0 if there was none.
+    /// `stored_revision` is the map revision under which it ran. Both are used for the failover timeline.
     pub stored_ms: i64,
     pub stored_revision: u64,
-    /// Load of owned shards (checks a second), largest first, at most 256 entries; sent every 30 s, else empty.
+    /// Load of owned shards in checks per second, at most 1,024 entries; empty if there are no new values.
     #[serde(default)]
     pub load: Vec<(u16, f32)>,
-    /// Values, files and settings that could not be used, since the process started.
+    /// Number of values, files and settings rejected since the process started.
     #[serde(default)]
     pub refused: u64,
     #[serde(default)]
@@ -310,17 +321,17 @@ impl std::fmt::Debug for WorkerState {
     }
 }
 
-/// `POST /v1/released`: this server has stopped, flushed and forgotten these shards for these epochs.
+/// Body of `POST /v1/released`: the service has stopped, flushed and unloaded these shards for these epochs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Released {
     pub version: u32,
     pub role: Role,
     pub incarnation: u64,
-    /// (shard, epoch of the move).
+    /// Pairs of shard and move epoch.
     pub shards: Vec<(u16, u64)>,
 }
 
-/// `POST /v1/event`: something that an operator should see (logged by the node agent, shown in its status).
+/// Body of `POST /v1/event`: an event for operators, which the node daemon logs and shows in its status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     pub version: u32,
@@ -330,58 +341,61 @@ pub struct Report {
     pub text: String,
 }
 
-/// `POST /v1/backup`: the worker has the job to see to backups, and the node agent has the database to make them of. Asked
-/// again with the same number until it runs no more.
+/// Body of `POST /v1/backup`. The worker schedules backups, and the node daemon, which has access to the
+/// database, creates them. The worker repeats the request with the same number until the run has finished.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BackupOrder {
     pub version: u32,
-    /// Of the job's run: another one is another order.
+    /// Number of the job run. A different number starts a new run.
     pub number: i64,
     pub folder: String,
-    /// Seconds from one backup to the next: before that nothing is to be done.
+    /// Interval between backups, in seconds. No new backup is created before it has elapsed.
     pub every_s: i64,
-    /// Nothing is made or removed: it only tries the folder out, and says what is there.
+    /// Whether to only test the destination and list its contents, without creating or deleting anything.
     #[serde(default)]
     pub look: bool,
 }
 
-/// Its answer.
+/// Response to [`BackupRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupState {
     pub running: bool,
-    /// What was done, for operators; and what was not, and why.
+    /// Summary of the completed work, for operators. `failed` describes what failed and why.
     pub done: String,
     pub failed: String,
-    /// Unix seconds of the newest backup that was verified, 0 = there is none; `None` = the folder cannot be read.
+    /// Time of the newest verified backup in Unix seconds; 0 if there is none, `None` if the destination is
+    /// unreadable.
     pub verified: Option<i64>,
-    /// What lies in the folder of this cluster, the newest first.
+    /// This cluster's backups at the destination, newest first.
     pub backups: Vec<BackupSeen>,
-    /// Number of the last transaction that is saved there, 0 = none: the binary logs after it have to stay.
+    /// Number of the last transaction archived at the destination; 0 if there is none. Later binary logs must
+    /// be retained.
     pub saved: u64,
 }
 
-/// A backup, as a list shows it. Times are Unix seconds.
+/// A backup as shown in a list. Times are Unix seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupSeen {
     pub id: String,
     pub at: i64,
     pub bytes: u64,
-    /// When it was restored and compared; `None` = it counts as none.
+    /// When the backup was verified by a test restore; `None` if it was not, in which case it does not count
+    /// as a backup.
     pub verified: Option<i64>,
-    /// Node whose copy it is.
+    /// The node whose database was backed up.
     pub node: String,
-    /// Until when it can be restored; 0 = only its own moment.
+    /// Latest time to which point-in-time recovery is possible; 0 if only the backup itself can be restored.
     pub until: i64,
-    /// What was written after that is lost, or a part of it.
+    /// Whether some or all of the data written after `until` is missing from the archive.
     pub gap: bool,
 }
 
-/// Body of every refusal.
+/// Body of every error response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Refusal {
     pub version: u32,
-    /// What happened, why, and what to do now.
+    /// What happened, why, and what to do.
     pub error: String,
 }

@@ -1,4 +1,5 @@
-//! The master's part of a database group: takes the supervisors' reports, answers with orders, proposes entries.
+//! The master's side of a database group: collects the supervisors' reports, responds with commands and
+//! proposes Raft entries.
 
 use super::propose;
 use crate::agent::member::Member;
@@ -14,14 +15,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// A node that is poked has so long to take it.
+/// Timeout for asking a node to renew immediately.
 const POKE_LIMIT: Duration = Duration::from_millis(400);
 
-/// What the master knows of the group in its term.
+/// The master's state for one database group, valid for one term.
 #[derive(Debug, Default)]
 pub(super) struct Standing {
     inner: Mutex<Inner>,
-    /// An entry is in flight.
+    /// Whether a Raft entry is in flight.
     proposing: AtomicBool,
 }
 
@@ -33,9 +34,9 @@ struct Inner {
     disks: BTreeMap<NodeId, Disks>,
     round: u64,
     orders: BTreeMap<NodeId, Order>,
-    /// How far the members have applied.
+    /// Positions that the members have applied.
     applied: Applied,
-    /// A change of the primary under way, as this master saw it.
+    /// The change of primary in progress, as observed by this master.
     moving: Option<Moving>,
 }
 
@@ -47,12 +48,12 @@ struct Moving {
 }
 
 impl Standing {
-    /// This node leads no more.
+    /// Clears the state; called when this node is not the master.
     pub(super) fn forget(&self) {
         *locked(&self.inner) = Inner::default();
     }
 
-    /// What the supervisors told last, and how far each copy is behind.
+    /// Returns the latest report and the replication lag of each node.
     pub(super) fn reports(&self, now_ms: i64) -> BTreeMap<NodeId, GroupKnowledge> {
         let inner = locked(&self.inner);
         let know = |node: &NodeId, report: &Report| GroupKnowledge {
@@ -63,7 +64,7 @@ impl Standing {
         inner.reports.iter().map(|(node, report)| (*node, know(node, report))).collect()
     }
 
-    /// Takes a node's report.
+    /// Stores a node's report.
     pub(super) fn heard(&self, term: u64, node: NodeId, told: GroupReport) {
         let mut inner = locked(&self.inner);
         inner.in_term(term);
@@ -71,22 +72,22 @@ impl Standing {
         inner.disks.insert(node, told.disks);
     }
 
-    /// Whether the group waits for somebody.
+    /// Returns the missing nodes that the group is waiting for, if any.
     pub(super) fn waits(&self, state: &ClusterState) -> Option<Wait> {
         let inner = locked(&self.inner);
         let group = state.group.as_ref()?;
-        // Who leads since a moment has not heard of everybody yet.
+        // A newly elected master may not have reports from all nodes yet.
         waits(group, &state.live_nodes(), &inner.reports)
     }
 
-    /// Nodes with a disk for this alone.
+    /// Returns the nodes that have a dedicated disk for `what`.
     fn with_disk(&self, what: &str) -> BTreeSet<NodeId> {
         let inner = locked(&self.inner);
         let with = inner.disks.iter().filter(|(_, disks)| disks.disks.iter().any(|disk| disk.what == what));
         with.map(|(node, _)| *node).collect()
     }
 
-    /// The node's order.
+    /// Returns the current command for a node.
     pub(super) fn order(&self, node: NodeId) -> Option<GroupOrder> {
         let inner = locked(&self.inner);
         let order = inner.orders.get(&node)?.clone();
@@ -102,15 +103,15 @@ impl Inner {
     }
 }
 
-/// The moment.
+/// The current time on both clocks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now {
     pub(super) boot_ms: i64,
-    /// Cluster time, Unix milliseconds.
+    /// Cluster time in Unix milliseconds.
     pub(super) cluster_ms: i64,
 }
 
-/// Plans with what is known now; nodes with another order than before are told at once.
+/// Runs the planner on the latest reports, and immediately notifies the nodes whose command changed.
 pub(super) fn plan(
     agent: &Arc<Agent>,
     member: &Arc<Member>,
@@ -155,14 +156,15 @@ pub(super) fn plan(
     let what = kind.words();
     let said = match said {
         Some(Said::Began) => {
-            let why = if plan_why.is_empty() { "it was ordered" } else { plan_why };
-            let text = format!("{} is to be replaced as the {what}'s primary: {why}", name(group.primary));
+            let why = if plan_why.is_empty() { "requested by an operator" } else { plan_why };
+            let text = format!("replacing {} as primary of the {what}: {why}", name(group.primary));
             agent.note(None, "database", &text);
             None
         }
         Some(Said::Opened(line)) => {
             let text = format!(
-                "{} is the {what}'s primary, epoch {}: agreed on after {} ms, open after {} ms",
+                "{} is now primary of the {what}, epoch {}: promoted after {} ms, accepting \
+                 connections after {} ms",
                 name(line.to),
                 line.epoch,
                 line.promoted_ms,
@@ -182,7 +184,7 @@ pub(super) fn plan(
     {
         let routine = matches!(entry, Entry::Verified { .. } | Entry::Joined { .. });
         if !routine {
-            tracing::info!(?entry, what, "the group changes");
+            tracing::info!(?entry, what, "proposing a database group change");
         }
         let entry = Command::group(kind, entry);
         propose(agent, member, view.term, entry, move |leading| &leading.groups.of(kind).proposing);
@@ -195,11 +197,12 @@ enum Said {
 }
 
 impl Inner {
-    /// What of a change of the primary an operator should hear of, and what is kept.
+    /// Tracks a change of primary. Returns an event when the change starts, and another with the record to
+    /// store when it completes.
     fn follow_move(&mut self, group: &Group, why: &str, now: Now) -> Option<Said> {
         let begins = (!why.is_empty() || group.failing_over) && self.moving.is_none();
         if begins {
-            let reason = if why.is_empty() { "it was ordered" } else { why };
+            let reason = if why.is_empty() { "requested by an operator" } else { why };
             let line = Moved {
                 epoch: group.epoch + 1,
                 from: group.primary,
@@ -212,7 +215,7 @@ impl Inner {
         }
         let moving = self.moving.as_mut()?;
         if group.adopting.is_some() {
-            "by order, without the nodes that are lost".clone_into(&mut moving.line.reason);
+            "requested by an operator, without the lost nodes".clone_into(&mut moving.line.reason);
         }
         if group.failing_over || group.epoch < moving.line.epoch {
             return None;
@@ -241,7 +244,8 @@ fn poke(agent: &Agent, member: &Arc<Member>, node: NodeId) {
             if !matches!(called, Ok(Ok(_))) {
                 tracing::debug!(
                     node,
-                    "a node does not take the news that it has a new order; it hears with its next renewal"
+                    "failed to notify a node of its new command; it will receive the command with its \
+                     next renewal"
                 );
             }
         }

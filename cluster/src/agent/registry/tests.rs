@@ -41,14 +41,14 @@ fn a_new_process_supersedes_and_the_old_one_is_sent_away() {
     let mut table = registry(&folder, &[ROLE]);
     let (old, new) = (Sleeper::new(), Sleeper::new());
     assert_eq!(table.hello(&hello(ROLE, None), old.process(), 0), Ok(1));
-    assert_eq!(table.hello(&hello(ROLE, None), old.process(), 50), Ok(1), "it did not hear the answer");
+    assert_eq!(table.hello(&hello(ROLE, None), old.process(), 50), Ok(1), "a repeated registration keeps its incarnation");
     assert_eq!(table.hello(&hello(ROLE, None), new.process(), 100), Ok(2));
     assert!(matches!(table.beat(ROLE, &beat(1, ""), 200), Err(Unwanted::Superseded(_))));
     assert!(matches!(table.hello(&hello(ROLE, Some(1)), old.process(), 200), Err(Unwanted::Superseded(_))));
     table.beat(ROLE, &beat(2, ""), 2000).unwrap();
     assert_eq!(table.tick(false, 2100).0, vec![]);
     table.beat(ROLE, &beat(2, ""), 2101).unwrap();
-    assert_eq!(table.tick(false, 2101).0, vec![old.process()], "it had two seconds to go");
+    assert_eq!(table.tick(false, 2101).0, vec![old.process()], "killed after the 2 s grace period");
     assert!(matches!(table.hello(&hello(Role::Console, None), new.process(), 0), Err(Unwanted::NoRole(_))));
 }
 
@@ -60,10 +60,10 @@ fn after_a_restart_of_the_node_agent_the_incarnation_stays() {
     let mut table = registry(&folder, &[ROLE]);
     assert!(matches!(table.beat(ROLE, &beat(1, ""), 1), Err(Unwanted::Unknown(_))));
     assert_eq!(table.hello(&hello(ROLE, Some(1)), sleeper.process(), 1), Ok(1));
-    // A second process cannot slip in under the same number.
+    // A second process cannot register with the same incarnation.
     let other = Sleeper::new();
     assert!(matches!(table.hello(&hello(ROLE, Some(1)), other.process(), 1), Err(Unwanted::Superseded(_))));
-    // The counter file was lost: the number of the living process is taken note of.
+    // After the counter file is lost, the counter is raised to the running process's incarnation.
     std::fs::remove_file(folder.path().join("incarnations.json")).unwrap();
     let mut table = registry(&folder, &[ROLE]);
     assert_eq!(table.hello(&hello(ROLE, Some(41)), sleeper.process(), 1), Ok(41));
@@ -83,7 +83,7 @@ fn a_silent_process_is_hung_killed_and_then_down() {
     table.beat(DATA, &beat(1, ""), 1500).unwrap();
     assert_eq!(state(&table, 1501), "up");
     assert_eq!(table.tick(false, 3500).0, vec![]);
-    assert_eq!(table.tick(true, 3500).0, vec![process.clone()], "a move waits for it");
+    assert_eq!(table.tick(true, 3500).0, vec![process.clone()], "the timeout is shorter during a move");
     assert_eq!(table.tick(false, 3501).0, vec![process.clone()]);
     assert_eq!(state(&table, 3501), "hung");
     process.kill();
@@ -94,7 +94,7 @@ fn a_silent_process_is_hung_killed_and_then_down() {
     assert_eq!(table.duties(3601).cannot_judge, "data-server is down");
 }
 
-/// What fails, and what the node cannot do then.
+/// Checks which capability the node loses when each service fails.
 #[test]
 fn a_network_server_takes_no_shards_with_it() {
     let folder = tempfile::tempdir().unwrap();
@@ -115,10 +115,10 @@ fn a_network_server_takes_no_shards_with_it() {
         assert_eq!((duties.cannot_judge.as_str(), duties.cannot_probe.as_str()), (judge, probe));
         table.beat(role, &beat(1, ""), 5).unwrap();
     }
-    // Those that a node was started without.
+    // Roles that are not enabled on the node.
     let duties = registry(&folder, &[Role::Console]).duties(6);
     assert!(duties.no_judge && duties.cannot_judge.is_empty(), "{duties:?}");
-    assert_eq!(duties.cannot_probe, "no network-server runs here");
+    assert_eq!(duties.cannot_probe, "network-server is not enabled on this node");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_node_without_a_worker_is_fit() {
             ("", works)
         );
     }
-    // Started by an older command line.
+    // An older command line does not enable the worker role.
     assert!(!registry(&folder, &[ROLE]).works(Role::Worker, 1));
 }
 
@@ -192,12 +192,12 @@ fn a_move_is_acknowledged_when_whoever_judges_the_shard_has() {
         incarnation: 1,
         shards: shards.to_vec(),
     };
-    // A source has nothing to release.
+    // A source has no shards to release.
     table.released(&release(ROLE, &[(7, 3), (9, 5), (5000, 1)])).unwrap();
-    assert_eq!(table.acknowledged(&[(7, 3), (9, 5)]), vec![], "who probes has nothing to release");
+    assert_eq!(table.acknowledged(&[(7, 3), (9, 5)]), vec![], "a release by the network server does not count");
     table.released(&release(DATA, &[(7, 3), (9, 4)])).unwrap();
     assert_eq!(table.acknowledged(&[(7, 3), (9, 5)]), vec![(7, 3)]);
-    // It holds for a restarted process too: what was released is not taken back.
+    // A release is never revoked, so it survives a restart of the process.
     let again = Sleeper::new();
     table.hello(&hello(DATA, None), again.process(), 10).unwrap();
     assert_eq!(table.acknowledged(&[(7, 3)]), vec![(7, 3)]);
@@ -220,5 +220,5 @@ fn loads_are_summed_and_told_until_heard() {
     table.loads_heard(&loads);
     assert_eq!(table.loads(), vec![]);
     table.all_loads_unheard();
-    assert_eq!(table.loads(), vec![(7, 3.5)], "for another leader");
+    assert_eq!(table.loads(), vec![(7, 3.5)], "loads are reported again to a new master");
 }

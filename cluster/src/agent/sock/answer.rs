@@ -1,4 +1,4 @@
-//! Answers and refusals.
+//! HTTP responses and errors.
 
 use crate::agent::registry::Unwanted;
 use crate::bootstrap::JoinError;
@@ -13,7 +13,7 @@ use std::convert::Infallible;
 
 pub(super) type Body = BoxBody<Bytes, Infallible>;
 
-/// A refusal: status and words.
+/// An error response: status code and message.
 #[derive(Debug)]
 pub(crate) struct No(pub(crate) StatusCode, pub(crate) String);
 
@@ -23,7 +23,7 @@ impl No {
     }
 
     pub(crate) fn no_cluster() -> No {
-        let why = "this node belongs to no cluster yet; run `elpis cluster init` here, or `elpis join`";
+        let why = "this node is not part of a cluster yet; run `elpis cluster init` or `elpis join` on it";
         No(StatusCode::SERVICE_UNAVAILABLE, why.to_owned())
     }
 }
@@ -31,7 +31,7 @@ impl No {
 impl From<Unwanted> for No {
     fn from(why: Unwanted) -> No {
         let status = match why {
-            // The only meaning of this status on this socket: the process must go.
+            // On this socket, 409 always means that the process must exit.
             Unwanted::Superseded(_) => StatusCode::CONFLICT,
             Unwanted::NoRole(_) => StatusCode::FORBIDDEN,
             Unwanted::Unknown(_) | Unwanted::Disk(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -45,7 +45,8 @@ impl From<NodeError> for No {
         let status = match &error {
             NodeError::Refused(_) | NodeError::HasCluster(_) => StatusCode::UNPROCESSABLE_ENTITY,
             NodeError::NoLeader | NodeError::NoCluster => StatusCode::SERVICE_UNAVAILABLE,
-            // Not to be sent again, nor to another node, before somebody has looked.
+            // The request may have taken effect. It must not be retried, on any node, until an operator has
+            // checked.
             NodeError::OutcomeUnknown(_) => StatusCode::GATEWAY_TIMEOUT,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
@@ -65,20 +66,20 @@ impl From<JoinError> for No {
     }
 }
 
-/// A JSON answer.
+/// Builds a JSON response.
 pub(super) fn json(value: &impl Serialize) -> Result<Response<Body>, No> {
     let body = serde_json::to_vec(value).map_err(|error| {
-        No(StatusCode::INTERNAL_SERVER_ERROR, format!("the answer cannot be written: {error}"))
+        No(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot serialize the response: {error}"))
     })?;
     Ok(of(StatusCode::OK, "application/json", body))
 }
 
-/// Text for people and for collectors.
+/// Builds a plain-text response for users and metrics collectors.
 pub(super) fn text(body: String) -> Response<Body> {
     of(StatusCode::OK, "text/plain; version=0.0.4", body.into_bytes())
 }
 
-/// A refusal as it goes out.
+/// Builds the JSON response for an error.
 pub(super) fn refuse(No(status, error): No) -> Response<Body> {
     let body = serde_json::to_vec(&Refusal { version: VERSION, error }).unwrap_or_default();
     of(status, "application/json", body)

@@ -1,4 +1,4 @@
-//! Who is asked what.
+//! Request routing for `node.sock`.
 
 use super::Peer;
 use super::answer::{Body, No, json, refuse, text};
@@ -20,17 +20,17 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Largest body: 4,096 acknowledgements fit well.
+/// Maximum size of a request body, in bytes; ample for 4,096 release acknowledgements.
 const MAX_BODY: usize = 256 * 1024;
-/// Time for a body to arrive.
+/// Timeout for receiving a request body.
 const BODY: Duration = Duration::from_secs(5);
-/// Longest words of an event that are kept, in characters.
+/// Maximum stored length of an event's text, in characters.
 const MAX_TEXT: usize = 1000;
 
 #[derive(Serialize)]
 struct Nothing {}
 
-/// Answers a request; a refusal is an answer too.
+/// Handles a request, converting errors into responses.
 pub(super) async fn answer(agent: &Arc<Agent>, peer: Peer, request: Request<Incoming>) -> Response<Body> {
     Box::pin(route(agent, peer, request)).await.unwrap_or_else(refuse)
 }
@@ -48,7 +48,7 @@ async fn route(agent: &Arc<Agent>, peer: Peer, request: Request<Incoming>) -> Re
         (&Method::POST, "/v1/heartbeat") => {
             let beat: Heartbeat = read(body).await?;
             speaks(beat.version)?;
-            let role = beat.role.ok_or_else(|| No::bad("a heartbeat names its role"))?;
+            let role = beat.role.ok_or_else(|| No::bad("a heartbeat must include its role"))?;
             peer.standing.speaks_for(role)?;
             locked(&agent.registry).beat(role, &beat, boot_ms())?;
             json(&Nothing {})
@@ -181,7 +181,7 @@ async fn route(agent: &Arc<Agent>, peer: Peer, request: Request<Incoming>) -> Re
             orders::node(agent, &*member(agent)?, order, read(body).await?).await?;
             json(&Nothing {})
         }
-        _ => Err(No(StatusCode::NOT_FOUND, format!("no {} {}", head.method, short(path)))),
+        _ => Err(No(StatusCode::NOT_FOUND, format!("no such route: {} {}", head.method, short(path)))),
     }
 }
 
@@ -191,14 +191,14 @@ fn member(agent: &Agent) -> Result<Arc<Member>, No> {
 
 fn welcome(agent: &Agent, peer: Peer, hello: &Hello) -> Result<Welcome, No> {
     let member = member(agent)?;
-    // A process may name another one only when it could kill it anyway.
+    // A peer may register another process's PID only if it could kill that process anyway.
     let trusted = peer.uid == 0 || peer.uid == nix::unistd::geteuid().as_raw();
     if !trusted && peer.pid != Some(hello.pid) {
-        let why = format!("process {} speaks from another process", hello.pid);
+        let why = format!("cannot register process {} from a different process", hello.pid);
         return Err(No(StatusCode::FORBIDDEN, why));
     }
     let process = Process::find(hello.pid)
-        .ok_or_else(|| No::bad(format!("there is no process {} in this process space", hello.pid)))?;
+        .ok_or_else(|| No::bad(format!("process {} does not exist in this PID namespace", hello.pid)))?;
     let incarnation = {
         let mut registry = locked(&agent.registry);
         registry.above(member.state().incarnation_base(member.id()));
@@ -226,7 +226,8 @@ fn speaks(version: u32) -> Result<(), No> {
         return Ok(());
     }
     let why = format!(
-        "you speak version {version}, this node agent version {VERSION}; use programs of one version"
+        "the client uses protocol version {version}, but this node daemon uses version {VERSION}; run \
+         the same version of both"
     );
     Err(No(StatusCode::CONFLICT, why))
 }
@@ -240,7 +241,7 @@ fn watch_query(query: Option<&str>) -> Result<(Role, u64), No> {
             _ => {}
         }
     }
-    role.zip(incarnation).ok_or_else(|| No::bad("a watch names role and incarnation"))
+    role.zip(incarnation).ok_or_else(|| No::bad("a watch request must include the role and incarnation"))
 }
 
 async fn read<T: DeserializeOwned>(body: Incoming) -> Result<T, No> {
@@ -248,12 +249,12 @@ async fn read<T: DeserializeOwned>(body: Incoming) -> Result<T, No> {
     let bytes = match whole.await {
         Ok(Ok(bytes)) => bytes.to_bytes(),
         Ok(Err(error)) => {
-            return Err(No(StatusCode::PAYLOAD_TOO_LARGE, format!("the body cannot be taken: {error}")));
+            return Err(No(StatusCode::PAYLOAD_TOO_LARGE, format!("cannot read the request body: {error}")));
         }
-        Err(_) => return Err(No(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned())),
+        Err(_) => return Err(No(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body".to_owned())),
     };
     let bytes: &[u8] = if bytes.is_empty() { b"{}" } else { &bytes };
-    serde_json::from_slice(bytes).map_err(|error| No::bad(format!("the body cannot be read: {error}")))
+    serde_json::from_slice(bytes).map_err(|error| No::bad(format!("cannot parse the request body: {error}")))
 }
 
 fn short(text: &str) -> String {

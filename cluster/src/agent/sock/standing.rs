@@ -1,14 +1,14 @@
-//! What a peer may say on the socket, by the user that it runs as. PURE.
+//! Authorizes requests on `node.sock` by the peer's user ID. Performs no I/O.
 
 use super::answer::No;
 use elpis_node_api::Role;
 use hyper::{Method, StatusCode};
 use std::collections::BTreeMap;
 
-/// What servers say.
+/// Paths that every service may use.
 const SERVERS: [&str; 7] =
     ["/v1/backup", "/v1/hello", "/v1/watch", "/v1/heartbeat", "/v1/released", "/v1/traffic", "/v1/event"];
-/// What the console asks and orders beside that, for people who have signed in.
+/// Additional paths that the console may use on behalf of signed-in users.
 const CONSOLE: [&str; 17] = [
     "/metrics",
     "/v1/audit",
@@ -29,21 +29,23 @@ const CONSOLE: [&str; 17] = [
     "/v1/update/stop",
 ];
 
-/// What the worker needs in addition, for self-monitoring.
+/// Additional paths that the worker needs for self-monitoring.
 const WORKER: [&str; 2] = ["/v1/status", "/v1/worker-state"];
 
-/// How far a peer is trusted.
+/// Trust level of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Root, the node agent's own user; where servers have no users of their own, whoever may open the socket.
+    /// Root or the daemon's own user. If the services have no dedicated users, any peer that can open the
+    /// socket.
     All,
-    /// A server's user.
+    /// The dedicated user of a service.
     Server(Role),
     Stranger,
 }
 
 impl Standing {
-    /// Of a user; `own`: the node agent's, `users`: those of the servers, empty = they have none.
+    /// Returns the trust level of `uid`. `users` maps the services' user IDs to their roles, and is empty if
+    /// they have no dedicated users.
     pub(super) fn of(uid: u32, own: u32, users: &BTreeMap<u32, Role>) -> Standing {
         if uid == 0 || uid == own || users.is_empty() {
             return Standing::All;
@@ -51,7 +53,7 @@ impl Standing {
         users.get(&uid).map_or(Standing::Stranger, |role| Standing::Server(*role))
     }
 
-    /// Whether it may ask this at all.
+    /// Fails unless the peer may make this request.
     pub(super) fn may(self, method: &Method, path: &str) -> Result<(), No> {
         let may = match self {
             Standing::All => true,
@@ -63,20 +65,20 @@ impl Standing {
             Standing::Stranger => false,
         };
         let who = match self {
-            Standing::Server(role) => format!("the {}'s user", role.as_str()),
+            Standing::Server(role) => format!("the {} user", role.as_str()),
             _ => "this user".to_owned(),
         };
         let short: String = path.chars().take(64).collect();
-        may.then_some(()).ok_or_else(|| No(StatusCode::FORBIDDEN, format!("{who} may not {method} {short}")))
+        may.then_some(()).ok_or_else(|| No(StatusCode::FORBIDDEN, format!("{who} is not allowed to {method} {short}")))
     }
 
-    /// Whether it may speak for this role.
+    /// Fails unless the peer may act as this role.
     pub(super) fn speaks_for(self, role: Role) -> Result<(), No> {
         match self {
             Standing::All => Ok(()),
             Standing::Server(own) if own == role => Ok(()),
             _ => {
-                let why = format!("this user may not speak for the {}", role.as_str());
+                let why = format!("this user is not allowed to act as the {}", role.as_str());
                 Err(No(StatusCode::FORBIDDEN, why))
             }
         }

@@ -1,4 +1,4 @@
-//! A watch stream: a line at each change of lease or map, and at least every second.
+//! The watch stream: sends a line whenever the lease or map changes, and at least once per second.
 
 use super::answer::{Body, No};
 use crate::agent::member::Member;
@@ -16,11 +16,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-/// Without any change a line goes out all the same.
+/// Interval at which a line is sent even if nothing changed.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
-/// Lines less than this apart go out as one.
+/// Changes within this interval are coalesced into one line.
 const COALESCE: Duration = Duration::from_millis(10);
-/// A reader that takes no line for so long is dropped.
+/// Time after which a client that reads no line is disconnected.
 const SLOW: Duration = Duration::from_secs(2);
 
 struct Lines(mpsc::Receiver<Bytes>);
@@ -37,7 +37,7 @@ impl hyper::body::Body for Lines {
     }
 }
 
-/// Opens the stream of a registered process.
+/// Opens the watch stream for a registered process.
 pub(super) fn open(
     agent: &Arc<Agent>,
     member: Arc<Member>,
@@ -73,7 +73,8 @@ async fn feed(
             return;
         }
         states.borrow_and_update();
-        // The map is taken first: a lease that is newer than the map only knows more of the time.
+        // Read the map before the lease. A lease that is newer than the map is safe, as it only has more
+        // recent timing.
         let (revision, map) = member.map(role);
         let map = (told != Some(revision)).then_some(map);
         member.publish();
@@ -87,7 +88,7 @@ async fn feed(
             Ok(Ok(())) => told = Some(revision),
             Ok(Err(_)) => return,
             Err(_) => {
-                agent.note(Some(role), "slow", "it does not read its orders; its watch stream is closed");
+                agent.note(Some(role), "slow", "the service is not reading its watch stream; closing the stream");
                 return;
             }
         }

@@ -1,4 +1,4 @@
-//! The database in the status: who leads it, which copies there are, who has an account.
+//! Database section of the status: primary, replicas and accounts.
 
 use super::super::messages::Knowledge;
 use super::super::{WaitLine, adopt};
@@ -7,7 +7,8 @@ use crate::state::{ClusterState, MANAGED};
 use elpis_node_api::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 
-/// A change of the database's primary; times in milliseconds since the master began it, `at` in Unix milliseconds.
+/// A change of the database primary. Durations are milliseconds since the master started it; `at` is in Unix
+/// milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovedLine {
     pub epoch: u64,
@@ -19,59 +20,60 @@ pub struct MovedLine {
     pub reason: String,
 }
 
-/// A node's copy of the database.
+/// Status of a node's database server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyLine {
-    /// `primary`, `replica`, `joining` (it has no copy yet, or one that is not verified) or `none`.
+    /// `primary`, `replica`, `joining` (its data is missing or not verified yet) or `none`.
     pub main: String,
-    /// Age of the last transaction that it applied, while there are more; `None` = not known.
+    /// Replication lag: the age of the last applied transaction while more are pending; `None` if unknown.
     pub lag_ms: Option<u64>,
-    /// It may acknowledge, and counts at a failover.
+    /// Whether the server is in the ack set, so that it may acknowledge commits and counts in a failover.
     pub in_s: bool,
-    /// It acknowledges now. Of the primary: its gate is open.
+    /// For a replica, whether it currently acknowledges commits. For the primary, whether its proxy accepts
+    /// connections.
     pub works: bool,
-    /// Sequence number of its last transaction.
+    /// Sequence number of the server's last transaction.
     pub position: u64,
 }
 
-/// The database as the cluster names it.
+/// Status of the cluster's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseLine {
-    /// `endpoint` (outside the nodes); where the nodes run it `single` (one copy counts), `waiting` (more are there, but
-    /// it is not proved yet that they hold all) or `sync` (every commit is on two nodes).
+    /// `endpoint` for an external database. For a managed database: `single` (only the primary counts),
+    /// `waiting` (replicas exist but are not yet proven complete) or `sync` (every commit is on two nodes).
     pub mode: String,
     pub url: String,
     pub epoch: u64,
-    /// Where the nodes run it: the node that leads, and those that acknowledge.
+    /// Name of the primary's node, for a managed database.
     #[serde(default)]
     pub primary: Option<String>,
     #[serde(default)]
     pub ack_set: Vec<String>,
-    /// Its primary is being replaced.
+    /// Whether the primary is being replaced.
     #[serde(default)]
     pub failing_over: bool,
-    /// There is no primary, and somebody is waited for.
+    /// Set if there is no primary and the group is waiting for missing nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<WaitLine>,
     /// Changes of the primary, newest first.
     #[serde(default)]
     pub moved: Vec<MovedLine>,
     pub ready: bool,
-    /// Reached over TLS: see the warning.
+    /// Whether the connection uses TLS, which slows down writes.
     pub tls: bool,
     pub accounts: Accounts,
 }
 
-/// Database accounts of nodes and roles.
+/// Number of existing and required database accounts across all nodes and roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accounts {
     pub made: usize,
     pub wanted: usize,
-    /// Why the others are not made, and what to do; empty = nothing failed, or there is no master to ask.
+    /// Why the remaining accounts are missing and what to do; empty if nothing failed or there is no master.
     pub error: String,
 }
 
-/// PURE: the database, and how many of its accounts are there.
+/// Builds the database status, including the account counts.
 pub(super) fn database(
     state: &ClusterState,
     named: &elpis_node_api::Database,
@@ -111,7 +113,7 @@ pub(super) fn database(
     }
 }
 
-/// PURE: a node's copy of the database; `None` = the database is elsewhere.
+/// Returns the status of a node's database server, or `None` if the database is not managed.
 pub(super) fn copy(state: &ClusterState, known: &Knowledge, id: NodeId) -> Option<CopyLine> {
     let group = state.group.as_ref()?;
     let known = known.database.get(&id);

@@ -1,4 +1,4 @@
-//! The nodes' disks in the status: lines, warnings, figures.
+//! Disk section of the status, with the related warnings and metrics.
 
 use super::super::messages::Knowledge;
 use crate::database::{Disk, Disks, Room};
@@ -7,27 +7,28 @@ use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The disk of a node's database, and others of the node beside it; bytes.
+/// Usage of a node's database disk and its other disks, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DiskLine {
-    /// `database`, `raft` or `spool`; what lies on the same disk is not named again.
+    /// `database`, `raft` or `spool`. A disk that serves several purposes is listed only once.
     pub what: String,
-    /// `enough`, `low`, `critical` or `full`.
+    /// Disk space level: `enough`, `low`, `critical` or `full`.
     pub room: String,
     pub free_bytes: u64,
     pub total_bytes: u64,
-    /// Of the reserve file now, and what it should have. Less: it was needed, and is made again when there is room.
+    /// Current size of the reserve file. If it is below `reserve_wanted_bytes`, the reserve was used and will
+    /// be recreated when there is enough free space.
     pub reserve_bytes: u64,
     pub reserve_wanted_bytes: u64,
-    /// Binary logs of the database, and how much of them is kept for which member.
+    /// Total size of the binary logs. `binlog_held_bytes` shows how much is retained for each member.
     pub binlog_bytes: u64,
     pub binlog_held_bytes: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<DiskLine>,
 }
 
-/// PURE: a node's disks; `None` = nothing was told of them.
+/// Returns the status of a node's disks, or `None` if the node has reported none.
 pub(super) fn line(state: &ClusterState, disks: &Disks) -> Option<DiskLine> {
     let (first, others) = disks.disks.split_first()?;
     let plain = |disk: &Disk| DiskLine {
@@ -48,7 +49,7 @@ pub(super) fn line(state: &ClusterState, disks: &Disks) -> Option<DiskLine> {
     })
 }
 
-/// PURE: what an operator should know of the disks of all nodes.
+/// Returns warnings about the disks of all nodes.
 pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
     let mut warnings = Vec::new();
     for (id, node) in state.members() {
@@ -58,7 +59,8 @@ pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
         let Disks { reserve, reserve_wanted, .. } = known.disks;
         if reserve == 0 && reserve_wanted > 0 && known.report.local.room >= Room::Critical {
             warnings.push(format!(
-                "the reserve file on the database's disk of {} is gone; it is made again when there is room",
+                "the reserve file on the database disk of {} was released; it will be recreated when \
+                 there is enough free space",
                 node.name
             ));
         }
@@ -66,7 +68,7 @@ pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
     warnings
 }
 
-/// Figures of this node: name, labels, value.
+/// Returns this node's disk metrics as (name, labels, value).
 pub(super) fn figures(state: &ClusterState, disks: &Disks) -> Vec<(&'static str, String, i64)> {
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     let mut figures = Vec::new();

@@ -1,4 +1,4 @@
-//! `GET /healthz` and `/metrics`: what collectors and load balancers ask a node for.
+//! `GET /healthz` and `GET /metrics`, for load balancers and metrics collectors.
 
 use super::super::sock::No;
 use super::super::{Agent, locked, timing};
@@ -7,7 +7,7 @@ use crate::types::boot_ms;
 use hyper::StatusCode;
 use std::fmt::Write;
 
-/// `GET /healthz`: this node is a member and knows a master.
+/// Handles `GET /healthz`. Succeeds if this node is a member, knows a master and holds a lease.
 pub(in crate::agent) fn health(agent: &Agent) -> Result<String, No> {
     let sick = |why: &str| No(StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
     let member = agent.member().ok_or_else(|| agent.no_member())?;
@@ -19,12 +19,13 @@ pub(in crate::agent) fn health(agent: &Agent) -> Result<String, No> {
         return Err(sick("no master"));
     }
     if member.publish().until_boot_ms <= boot_ms() {
-        return Err(sick("this node holds no lease"));
+        return Err(sick("this node has no lease"));
     }
     Ok("ok\n".to_owned())
 }
 
-/// `GET /metrics`: the text format of collectors. Without a call to other nodes: a collector asks every node.
+/// Handles `GET /metrics` in the Prometheus text format. Makes no calls to other nodes, since a collector
+/// scrapes each node.
 pub(in crate::agent) fn metrics(agent: &Agent) -> String {
     let mut text = String::new();
     let mut line = |name: &str, labels: &str, value: i64| {

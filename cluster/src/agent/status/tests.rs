@@ -17,7 +17,7 @@ fn owned_counts_only_shards_under_a_live_lease() {
     let (state, view, mut known) = cluster();
     let status = of_cluster(&state, &view, Some(&known), Status::default());
     assert_eq!((status.master.as_deref(), status.shards), (Some("n3"), Shards { total: SHARDS, owned: 2 }));
-    assert_eq!((status.can_lose, status.reason.as_str()), (0, "2 of 3 voters live, 2 are needed"));
+    assert_eq!((status.can_lose, status.reason.as_str()), (0, "2 of 3 voters online, 2 required"));
     known.nodes.get_mut(&4).unwrap().lease_ms_left = 100;
     assert_eq!(of_cluster(&state, &view, Some(&known), Status::default()).can_lose, 1);
     for id in [2, 3] {
@@ -47,13 +47,13 @@ fn who_runs_checks_counts_too_and_is_said() {
     known.nodes.get_mut(&3).unwrap().duties = none("network-server is hung");
     let status = of_cluster(&state, &view, Some(&known), Status::default());
     assert_eq!((status.can_lose, status.reason.as_str()), (0, "only 1 node can run checks"));
-    // A node without a data server is no help to one with it.
+    // A node without a data server cannot take over from one that has one.
     known.nodes.iter_mut().for_each(|(id, node)| {
         node.duties = Some(Duties { no_judge: *id != 2, ..Duties::default() });
     });
     let status = of_cluster(&state, &view, Some(&known), Status::default());
     assert_eq!(
-        (status.can_lose, status.reason.contains("only 1 node can work")),
+        (status.can_lose, status.reason.contains("only 1 node can own shards")),
         (0, true),
         "{}",
         status.reason
@@ -80,7 +80,7 @@ fn accounts_and_the_cost_of_tls_are_told() {
     known.accounts_error = "lacks CREATE USER".to_owned();
     let (database, warnings) = line(&mut state, &known, "mysql://h/x?ssl-mode=DISABLED");
     assert_eq!((database.accounts.error.as_str(), database.tls), ("lacks CREATE USER", false));
-    assert_eq!(warnings, ["8 of 12 database accounts are made: lacks CREATE USER"]);
+    assert_eq!(warnings, ["only 8 of 12 database accounts have been created: lacks CREATE USER"]);
     for url in ["mysql://h/x", "mysql://h/x?ssl-mode=VERIFY_CA&ssl-ca=/ca"] {
         let (database, warnings) = line(&mut state, &known, url);
         assert!(database.tls && warnings[1].contains("40 ms"), "{warnings:?}");

@@ -1,4 +1,4 @@
-//! A rollout, for people and scripts.
+//! Update section of the status.
 
 use crate::agent::messages::Knowledge;
 use crate::state::ClusterState;
@@ -6,37 +6,37 @@ use crate::update::{Rollout, Step};
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The last rollout of a newer version.
+/// Status of the most recent update rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateLine {
     pub version: String,
     /// `going`, `done` or `stopped`.
     pub state: String,
-    /// Why it stopped.
+    /// Reason why the rollout stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// Cluster time, Unix milliseconds.
+    /// Start of the rollout in cluster time, Unix milliseconds.
     pub begun_ms: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<i64>,
-    /// In order.
+    /// The nodes in update order.
     pub nodes: Vec<UpdateNode>,
 }
 
-/// A node's turn.
+/// Update progress of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateNode {
     pub name: String,
-    /// The version before.
+    /// The node's version before the update.
     pub from: String,
-    /// `waits`, `writes`, `drains`, `restarts`, `settles`, `done`.
+    /// `waits`, `writes`, `drains`, `restarts`, `settles` or `done`.
     pub step: String,
-    /// In words.
+    /// Description of the current step, for operators.
     pub text: String,
 }
 
 impl UpdateLine {
-    /// One line for a screen.
+    /// Returns a one-line summary.
     #[must_use]
     pub fn text(&self) -> String {
         let done = self.nodes.iter().filter(|node| node.step == "done").count();
@@ -53,7 +53,7 @@ impl UpdateLine {
     }
 }
 
-/// PURE: the last rollout, with what the nodes say they do.
+/// Returns the status of the most recent rollout, with the activity that each node reports.
 pub(super) fn line(state: &ClusterState, known: Option<&Knowledge>) -> Option<UpdateLine> {
     let rollout = state.rollout.as_ref()?;
     let name = |id: NodeId| state.nodes.get(&id).map_or_else(|| id.to_string(), |node| node.name.clone());
@@ -104,10 +104,10 @@ mod tests {
         let mut line = UpdateLine {
             version: "2".into(),
             state: "going".into(),
-            nodes: vec![node("n1", "done", "done"), node("n2", "restarts", "starts anew")],
+            nodes: vec![node("n1", "done", "done"), node("n2", "restarts", "restarting")],
             ..UpdateLine::default()
         };
-        assert_eq!(line.text(), "to 2, 1 of 2 nodes done: n2 starts anew");
+        assert_eq!(line.text(), "to 2, 1 of 2 nodes done: n2 restarting");
         (line.state, line.why) = ("stopped".into(), Some("no space".into()));
         assert_eq!(line.text(), "to 2 stopped, 1 of 2 nodes done: no space");
         (line.state, line.why) = ("done".into(), None);

@@ -1,4 +1,5 @@
-//! An image on this node: taken whole from a person or from another node, or not at all.
+//! Stores this node's update image, received from an operator or another node. An image is stored completely
+//! or not at all.
 
 use super::{Look, Machine};
 use crate::agent::member::Member;
@@ -20,56 +21,57 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Largest image that is taken.
+/// Maximum image size, in bytes.
 const LARGEST: u64 = 1 << 30;
-/// Room that stays free beside it.
+/// Disk space that must remain free after storing an image, in bytes.
 const ROOM: u64 = 64 << 20;
-/// Bytes of one answer to another node.
+/// Size of one chunk sent to another node, in bytes.
 const CHUNK: usize = 1 << 20;
-/// Between two of them: at most 50 MiB a second, for Raft and the database share the wire.
+/// Pause between chunks. Limits transfers to 50 MiB/s, because Raft and the database share the network.
 const CHUNK_PAUSE: Duration = Duration::from_millis(20);
-/// For one of them, and for a person's next bytes.
+/// Timeout for one chunk, and for the next bytes of an upload.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// A part that does not come is asked for so often.
+/// Maximum number of attempts to fetch a chunk.
 const TRIES: u32 = 5;
 const TRY_PAUSE: Duration = Duration::from_secs(2);
 const IMAGE_FILE: &str = "image.iso";
 const FACTS_FILE: &str = "image.json";
 const DRAFT_FILE: &str = "image.part";
-/// Version of the file with the facts.
+/// Format version of the metadata file.
 const VERSION: u32 = 1;
 
-/// What is kept beside an image.
+/// Contents of the metadata file stored next to an image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Facts {
     format: u32,
     image: Image,
 }
 
-/// Where this node keeps an image, and what it does with it.
+/// The directory that holds this node's update image, and the node's update state.
 #[derive(Debug)]
 pub(in crate::agent) struct Shelf {
     pub(super) machine: Option<Arc<dyn Machine>>,
     pub(super) folder: PathBuf,
     pub(super) inner: Mutex<Inner>,
-    /// One file is written at a time.
+    /// Ensures that only one image is written at a time.
     writing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Inner {
     pub(super) held: Option<Image>,
-    /// A person has brought it since the last rollout: somebody else needs it.
+    /// Whether an operator has uploaded the image since the last rollout, which means that another node needs
+    /// it.
     pub(super) brought: bool,
     pub(super) look: Look,
     pub(super) room_bytes: u64,
-    /// What it does itself, in words.
+    /// The store's current activity, for operators.
     doing: String,
-    /// Why taking failed in the rollout of this beginning.
+    /// Start time of the rollout in which a step failed, and the error.
     pub(super) failed: Option<(i64, String)>,
-    /// What the master wants now.
+    /// The master's current command.
     pub(super) order: Option<Order>,
-    /// What the machine was told last, and when.
+    /// The last request submitted to the machine, and its time.
     pub(super) told: Option<(i64, Act, Instant)>,
 }
 
@@ -79,14 +81,15 @@ impl Shelf {
         if machine.is_some()
             && let Err(error) = fs::create_dir_all(&folder)
         {
-            tracing::error!(folder = %folder.display(), %error, "there is nowhere to keep an image");
+            tracing::error!(folder = %folder.display(), %error, "cannot create the directory for update images");
         }
         let held = held_in(&folder);
         let inner = Mutex::new(Inner { held, ..Inner::default() });
         Shelf { machine, folder, inner, writing: Arc::default() }
     }
 
-    /// What is told with the renewals; `None` = this machine is nobody's to update.
+    /// Returns the version report for lease renewals, or `None` if the cluster does not update this machine
+    /// or its state has not been read yet.
     pub(in crate::agent) fn seen(&self) -> Option<Seen> {
         self.machine.as_ref()?;
         let inner = locked(&self.inner);
@@ -113,14 +116,14 @@ impl Shelf {
         })
     }
 
-    /// The master's word with each renewal.
+    /// Stores the master's command from a renewal response.
     pub(in crate::agent) fn obey(&self, order: Option<Order>) {
         let mut inner = locked(&self.inner);
         inner.brought &= order.is_none();
         inner.order = order;
     }
 
-    /// The image of a rollout that is over, when this node runs it and nobody has brought it again.
+    /// Deletes the image of a completed rollout if this node runs it and it has not been uploaded again.
     pub(super) async fn purge(&self, over: &Image) {
         let runs = |inner: &Inner| inner.look.kept && inner.look.runs == over.version;
         let Ok(only) = Arc::clone(&self.writing).try_lock_owned() else { return };
@@ -131,14 +134,14 @@ impl Shelf {
             }
             inner.held = None;
         }
-        // Outside of the lock, which renewals need: the disk may take its time.
+        // Delete the files outside the lock, because renewals need the lock and the disk may be slow.
         let files = [FACTS_FILE, IMAGE_FILE].map(|name| self.folder.join(name));
         let gone = blocking(move || {
             let _only = only;
             files.iter().try_for_each(fs::remove_file).map_err(|error| error.to_string())
         });
         if let Err(error) = gone.await {
-            tracing::warn!(error, "an image that is not needed any more stays");
+            tracing::warn!(error, "failed to delete an obsolete update image");
         }
     }
 
@@ -148,7 +151,7 @@ impl Shelf {
     }
 }
 
-/// A file that becomes an image when all of it is there; else it goes. One is written at a time.
+/// A partially received image, deleted on drop unless it was committed. Only one exists at a time.
 struct Draft {
     path: PathBuf,
     file: File,
@@ -168,7 +171,7 @@ impl Draft {
     async fn push(mut self, bytes: impl AsRef<[u8]> + Send + 'static) -> Result<Draft, String> {
         blocking(move || {
             let bytes = bytes.as_ref();
-            self.file.write_all(bytes).map_err(|error| format!("it cannot be written: {error}"))?;
+            self.file.write_all(bytes).map_err(|error| format!("cannot write the image: {error}"))?;
             self.digest.update(bytes);
             self.bytes += bytes.len() as u64;
             Ok(self)
@@ -179,12 +182,12 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // Gone under its name when it became an image.
+        // The file no longer exists under this name if it was committed.
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// What a node does with an image, as long as it does it.
+/// Guard that reports the store's activity and clears it on drop.
 struct Doing<'a>(&'a Shelf);
 
 impl Doing<'_> {
@@ -199,50 +202,51 @@ impl Drop for Doing<'_> {
     }
 }
 
-/// Blocking work away from the runtime's threads.
+/// Runs blocking work on tokio's blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
 }
 
-/// What is there becomes this node's image, once the machine has looked at it.
+/// Has the machine verify the received file, then makes it this node's image.
 async fn keep(shelf: &Shelf, machine: &Arc<dyn Machine>, draft: Draft) -> Result<Image, String> {
     let (machine, folder) = (Arc::clone(machine), shelf.folder.clone());
     let kept = blocking(move || {
-        let failed = |error: io::Error| format!("the image cannot be kept: {error}");
+        let failed = |error: io::Error| format!("cannot store the image: {error}");
         draft.file.sync_all().map_err(failed)?;
         let version = machine.check(&draft.path)?;
         let sha256 = hex(draft.digest.clone().finish().as_ref());
         let image = Image { version, sha256, bytes: draft.bytes };
         let facts = serde_json::to_vec(&Facts { format: VERSION, image: image.clone() });
         let facts = facts.map_err(|error| error.to_string())?;
-        // Facts of the image before must not stand beside this one.
+        // The previous image's metadata must never be paired with the new image.
         let _ = fs::remove_file(folder.join(FACTS_FILE));
         fs::rename(&draft.path, folder.join(IMAGE_FILE)).map_err(failed)?;
         elpis_node_api::durable::write_whole(&folder.join(FACTS_FILE), &facts, 0o600).map_err(failed)?;
         Ok(image)
     });
     let kept = kept.await;
-    // One that was refused leaves the one of before.
+    // If the new image was rejected, the previous one is still there.
     locked(&shelf.inner).held = kept.as_ref().ok().cloned().or_else(|| held_in(&shelf.folder));
     kept
 }
 
-/// The image in the folder, when it is whole.
+/// Returns the image stored in the directory, if it is complete.
 fn held_in(folder: &Path) -> Option<Image> {
     let facts: Facts = serde_json::from_slice(&fs::read(folder.join(FACTS_FILE)).ok()?).ok()?;
     let length = fs::metadata(folder.join(IMAGE_FILE)).ok()?.len();
     (facts.format == VERSION && length == facts.image.bytes).then_some(facts.image)
 }
 
-/// `PUT /v1/update/image`: a person's image.
+/// Handles `PUT /v1/update/image`, an image upload by an operator.
 pub(in crate::agent) async fn receive(agent: &Agent, mut body: Incoming) -> Result<Image, No> {
     let taken = receive_all(agent, &mut body).await;
     match &taken {
-        Ok(image) => agent.note(None, "update", &format!("image {} taken", image.version)),
+        Ok(image) => agent.note(None, "update", &format!("received image {}", image.version)),
         Err(_) => {
-            // Who still sends would see a connection that breaks, and not the reason.
+            // Drain the body. Otherwise a client that is still sending would see a broken connection instead
+            // of the error.
             let mut rest = 0;
             while let Ok(Some(Ok(frame))) = timeout(PATIENCE, body.frame()).await
                 && rest < LARGEST
@@ -251,37 +255,37 @@ pub(in crate::agent) async fn receive(agent: &Agent, mut body: Incoming) -> Resu
             }
         }
     }
-    let no = |why| No(StatusCode::UNPROCESSABLE_ENTITY, format!("the image is not taken: {why}"));
+    let no = |why| No(StatusCode::UNPROCESSABLE_ENTITY, format!("the image was rejected: {why}"));
     taken.map_err(no)
 }
 
 async fn receive_all(agent: &Agent, body: &mut Incoming) -> Result<Image, String> {
     let shelf = &agent.shelf;
-    let why = "this machine is no appliance: its packages are updated by its own means";
+    let why = "this machine is not an appliance; update it with its package manager";
     let machine = shelf.machine.clone().ok_or(why)?;
     let refuses = locked(&shelf.inner).look.refuses.clone();
     if !refuses.is_empty() {
         return Err(refuses);
     }
     no_rollout(agent)?;
-    let only = Arc::clone(&shelf.writing).try_lock_owned().map_err(|_| "another one is just coming in")?;
+    let only = Arc::clone(&shelf.writing).try_lock_owned().map_err(|_| "another image is being received")?;
     let doing = Doing(shelf);
-    doing.says("takes an image from a person");
+    doing.says("receiving an upload");
     let room = shelf.room().saturating_sub(ROOM).min(LARGEST);
     let mut draft = Draft::new(&shelf.folder, only)?;
     loop {
         let next = timeout(PATIENCE, body.frame()).await;
-        let next = next.map_err(|_| format!("nothing came for {} s", PATIENCE.as_secs()))?;
+        let next = next.map_err(|_| format!("no data received for {} s", PATIENCE.as_secs()))?;
         let Some(frame) = next else { break };
         let Ok(bytes) = frame.map_err(|error| error.to_string())?.into_data() else { continue };
         if draft.bytes + bytes.len() as u64 > room {
-            return Err(format!("it is larger than the {} MiB that may be taken here", room >> 20));
+            return Err(format!("it exceeds this node's limit of {} MiB", room >> 20));
         }
         draft = draft.push(bytes).await?;
     }
-    // It took its time, and the one that lies here may be on its way to the others.
+    // Check again: a rollout may have started during the upload and be distributing the current image.
     no_rollout(agent)?;
-    doing.says("looks at the image");
+    doing.says("verifying the image");
     let image = keep(shelf, &machine, draft).await?;
     locked(&shelf.inner).brought = true;
     Ok(image)
@@ -293,11 +297,11 @@ fn no_rollout(agent: &Agent) -> Result<(), String> {
     going.map_or(Ok(()), |going| Err(Refused::GoesOn(going.image.version.clone()).to_string()))
 }
 
-/// A part of this node's image, for another node.
+/// Returns a chunk of this node's image to another node.
 pub(in crate::agent) async fn part(agent: Arc<Agent>, ask: Vec<u8>) -> Result<Vec<u8>, String> {
     let ask: ImageAsk = serde_json::from_slice(&ask).map_err(|error| error.to_string())?;
     let held = locked(&agent.shelf.inner).held.clone();
-    let held = held.filter(|image| image.sha256 == ask.sha256).ok_or("this node has no such image")?;
+    let held = held.filter(|image| image.sha256 == ask.sha256).ok_or("this node does not have the requested image")?;
     let path = agent.shelf.folder.join(IMAGE_FILE);
     let read = move || {
         let mut file = File::open(path)?;
@@ -306,10 +310,10 @@ pub(in crate::agent) async fn part(agent: Arc<Agent>, ask: Vec<u8>) -> Result<Ve
         file.take(CHUNK as u64).read_to_end(&mut bytes)?;
         Ok::<_, io::Error>(bytes)
     };
-    blocking(move || read().map_err(|error| format!("the image cannot be read: {error}"))).await
+    blocking(move || read().map_err(|error| format!("cannot read the image: {error}"))).await
 }
 
-/// The image of another node.
+/// Downloads the image from another node.
 pub(super) async fn take(
     shelf: &Shelf,
     member: &Member,
@@ -319,27 +323,27 @@ pub(super) async fn take(
     let only = Arc::clone(&shelf.writing).lock_owned().await;
     let (image, doing) = (&order.image, Doing(shelf));
     if image.bytes > shelf.room().saturating_sub(ROOM).min(LARGEST) {
-        return Err("there is no room for it".to_owned());
+        return Err("not enough free space for the image".to_owned());
     }
     let mut draft = Draft::new(&shelf.folder, only)?;
     while draft.bytes < image.bytes {
-        doing.says(&format!("takes the image, {} %", draft.bytes * 100 / image.bytes.max(1)));
+        doing.says(&format!("fetching image, {} %", draft.bytes * 100 / image.bytes.max(1)));
         let bytes = fetch(member, order, draft.bytes).await?;
         if bytes.is_empty() || draft.bytes + bytes.len() as u64 > image.bytes {
-            return Err("the other node's image has another length".to_owned());
+            return Err("the other node's image has an unexpected size".to_owned());
         }
         draft = draft.push(bytes).await?;
         sleep(CHUNK_PAUSE).await;
     }
-    doing.says("looks at the image");
+    doing.says("verifying the image");
     if keep(shelf, machine, draft).await? != *image {
         locked(&shelf.inner).held = None;
-        return Err("what came is not what was named".to_owned());
+        return Err("the downloaded image does not match the requested one".to_owned());
     }
     Ok(())
 }
 
-/// The next part; a connection that breaks is no reason to stop for all.
+/// Fetches the next chunk, retrying so that one broken connection does not stop the whole rollout.
 async fn fetch(member: &Member, order: &Order, at: u64) -> Result<Vec<u8>, String> {
     let ask = ImageAsk { sha256: order.image.sha256.clone(), at };
     let ask = serde_json::to_vec(&ask).map_err(|error| error.to_string())?;
@@ -348,7 +352,7 @@ async fn fetch(member: &Member, order: &Order, at: u64) -> Result<Vec<u8>, Strin
         match member.node.fetch(order.holder, IMAGE, ask.clone(), PATIENCE).await {
             Ok(bytes) => return Ok(bytes),
             Err(error) if tries == TRIES => return Err(error.to_string()),
-            Err(error) => tracing::warn!(%error, at, "a part of the image did not come; asking again"),
+            Err(error) => tracing::warn!(%error, at, "failed to fetch an image chunk; retrying"),
         }
         tries += 1;
         sleep(TRY_PAUSE).await;

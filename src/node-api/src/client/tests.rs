@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 type Body = BoxBody<Bytes, Infallible>;
 
-/// A node agent that gives whatever lease and map the test sets.
+/// A fake node daemon that serves the lease and map set by the test.
 struct Fake {
     hellos: Mutex<Vec<Hello>>,
     beats: mpsc::Sender<Heartbeat>,
@@ -53,7 +53,7 @@ async fn handle(fake: Arc<Fake>, request: Request<Incoming>) -> Result<Response<
                 let frame = frames.borrow_and_update().clone();
                 let mut line = serde_json::to_vec(&frame).unwrap();
                 line.push(b'\n');
-                // In two parts, so that lines arrive torn.
+                // Send each line in two parts to test reassembly.
                 let rest = line.split_off(line.len() / 2);
                 if lines.send(line.into()).await.is_err() || lines.send(rest.into()).await.is_err() {
                     return;
@@ -94,7 +94,7 @@ async fn handle(fake: Arc<Fake>, request: Request<Incoming>) -> Result<Response<
     })
 }
 
-/// Serves until the token is cancelled; then every connection is cut, as by a killed node agent.
+/// Serves until the token is cancelled, then drops all connections like a killed daemon.
 async fn serve(fake: Arc<Fake>, socket: PathBuf, stop: CancellationToken) {
     let _ = std::fs::remove_file(&socket);
     let listener = tokio::net::UnixListener::bind(&socket).unwrap();
@@ -162,7 +162,7 @@ async fn follows_orders_through_a_restart_of_the_node_agent() {
     assert_eq!(link.gate().session_if_valid(), Some(3));
     assert!((link.cluster_now_ms() - 1_700_000_000_000).abs() < 60_000);
 
-    // Acknowledged although the first try is refused.
+    // The release is acknowledged although the first attempt fails.
     link.released(&[(9, 5)]);
     assert_eq!(released_in.recv().await.unwrap().shards, vec![(9, 5)]);
 
@@ -177,12 +177,12 @@ async fn follows_orders_through_a_restart_of_the_node_agent() {
     };
     assert_eq!((beat.incarnation, beat.progress, beat.stored_ms, beat.stored_revision), (41, 1, 123, 10));
 
-    // A lease that is over closes the gate although the stream stands.
+    // An expired lease closes the guard although the stream is still open.
     fake.frame.send_replace(frame(11, 3, -1));
     map.changed().await.unwrap();
     assert_eq!(link.gate().session_if_valid(), None);
 
-    // The node agent is killed and comes back: same incarnation, new session.
+    // The daemon is killed and restarts: same incarnation, new session.
     first.cancel();
     fake.frame.send_replace(frame(12, 4, 60_000));
     let second = CancellationToken::new();
@@ -192,7 +192,7 @@ async fn follows_orders_through_a_restart_of_the_node_agent() {
     assert_eq!(link.gate().session_if_valid(), Some(4));
     assert_eq!(fake.hellos.lock().unwrap().last().unwrap().incarnation, Some(41));
 
-    // Another process took the role: this one learns that it must go, its gate closed.
+    // Another process takes over the role: this one is superseded and its guard is closed.
     fake.supersede.store(true, Ordering::SeqCst);
     second.cancel();
     tokio::spawn(serve(fake.clone(), socket.clone(), CancellationToken::new()));
