@@ -1,4 +1,4 @@
-//! An agent's file of any bytes: refused or parsed, and then within its limits.
+//! Fuzzes the agent report parser: any input must either be rejected or parse to a report within the limits.
 #![no_main]
 
 use elpis_agentxml::{Limits, decode, parse};

@@ -1,4 +1,5 @@
-//! A peer that sends anything in pieces of any size, while files are taken, refused, found and missed.
+//! Fuzzes a Tentacle session with arbitrary input in chunks of any size, while uploads are accepted or
+//! rejected and downloads are found or missing.
 #![no_main]
 
 use elpis_tentacle::protocol::{Action, Answer, Limits, Session, valid_name};
@@ -36,7 +37,7 @@ fuzz_target!(|input: &[u8]| {
             };
             session.answer(answer, now);
         }
-        // It must always wait for something, and time must end it.
+        // The session must always have a deadline, and must act when it expires.
         let deadline = session.deadline();
         assert!(deadline.is_some());
         if rest.is_empty() {

@@ -1,1 +1,2 @@
-//! Tests of the whole: the direction of dependencies, and later processes, links and a browser.
+//! Empty library for the system tests, which check crate dependencies and run real processes, network links
+//! and a browser.

@@ -1,6 +1,6 @@
-//! Runs seeds of the simulator: `sim --seed N [--verbose]`, `sim --seeds FROM..TO [--expect-violation]`; with `--database`
-//! those of the database group.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a tool for developers
+//! Runs simulator seeds: `sim --seed N [--verbose]` or `sim --seeds FROM..TO [--expect-violation]`. With
+//! `--database`, runs the database group simulator instead.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // developer tool
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
             other => panic!("unknown argument {other}"),
         }
     }
-    // A release build ends at a panic: then at least its seed is told.
+    // A release build aborts on panic, so print the seed first.
     let told = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         eprintln!("seed {}:", SEED.get());

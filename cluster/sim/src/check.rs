@@ -1,4 +1,4 @@
-//! What must hold at every step.
+//! Invariants that are checked at every simulation step.
 
 use crate::SimConfig;
 use crate::node;
@@ -11,10 +11,10 @@ use openraft::type_config::alias::EntryOf;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Shards as a set.
+/// Bit set of shards.
 pub(crate) type ShardSet = [u64; 64];
 
-/// A set of these shards.
+/// Builds a bit set from shard numbers.
 pub(crate) fn shard_set(shards: impl Iterator<Item = u16>) -> ShardSet {
     let mut set = [0u64; 64];
     for shard in shards {
@@ -23,11 +23,11 @@ pub(crate) fn shard_set(shards: impl Iterator<Item = u16>) -> ShardSet {
     set
 }
 
-/// The right to act of one server, as it sees it.
+/// A service's own view of its lease and of the shards that it owns.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Right {
     pub(crate) node: NodeId,
-    /// By its host's boot clock.
+    /// Lease expiry, on the boot clock of the service's host.
     pub(crate) until_boot_ms: i64,
     pub(crate) shards: ShardSet,
 }
@@ -35,13 +35,13 @@ pub(crate) struct Right {
 #[derive(Default)]
 pub(crate) struct Check {
     log: Vec<EntryOf<SimConfig>>,
-    /// Reference states after the last entries.
+    /// Reference states after the most recent log entries.
     states: VecDeque<(u64, Arc<ClusterState>)>,
     leaders: BTreeSet<(u64, NodeId)>,
     acked: BTreeMap<u64, u64>,
-    /// Term and entry since which shards belong to the dead although somebody lives.
+    /// Term and log index since which dead nodes have owned shards although a live node exists.
     orphans_since: Option<(u64, u64)>,
-    /// Last epoch and node that acted on a shard.
+    /// Most recent epoch and node that worked on each shard.
     acts: BTreeMap<u16, (u64, NodeId)>,
     pub(crate) rights: [Option<Right>; HOSTS],
     pub(crate) acted: u64,
@@ -52,11 +52,12 @@ pub(crate) struct Check {
 }
 
 const KEPT: usize = 256;
-/// Cluster time may be off by so much: clocks that agree differ by at most half of it.
+/// Maximum error of cluster time. Clocks that agree differ by at most half of this.
 const OFF_MS: i64 = 15_000;
-/// After a majority with right clocks is back.
+/// Time that cluster time may take to converge after a quorum with correct clocks has returned.
 const UNSURE_MS: u64 = 20_000;
-/// Clients write ten entries in a second; a leader looks twenty times.
+/// Number of log entries for which shards may stay orphaned. Clients write ten entries per second, and the
+/// leader plans twenty times per second.
 const ORPHANED_ENTRIES: u64 = 20;
 
 impl Check {
@@ -74,20 +75,21 @@ impl Check {
 }
 
 impl World {
-    /// A node applies an entry: the same as every other node, and by the invariants.
+    /// Checks that a node applies the same entry as every other node, and that the entry preserves the
+    /// invariants.
     pub(crate) fn entry(&mut self, host: usize, entry: &EntryOf<SimConfig>) {
         let index = entry.log_id.index;
         let at = usize::try_from(index).unwrap_or(usize::MAX);
         if let Some(known) = self.check.log.get(at) {
             if known != entry {
                 let what =
-                    format!("host {host} applies another entry at {index}: {entry:?} instead of {known:?}");
+                    format!("host {host} applied a different entry at {index}: {entry:?} instead of {known:?}");
                 self.violation(what);
             }
             return;
         }
         if at != self.check.log.len() {
-            self.violation(format!("host {host} applies entry {index} after {}", self.check.log.len()));
+            self.violation(format!("host {host} applied entry {index} after {}", self.check.log.len()));
             return;
         }
         self.note(|| format!("entry {index} of term {}: {}", entry.log_id.leader_id.term, entry.payload));
@@ -112,44 +114,47 @@ impl World {
         }
     }
 
-    /// The dead keep nothing. Not at once: a leader whose last command was late plans on the state before it.
+    /// Checks that the shards of dead nodes are reassigned. This may take a few entries: a leader whose last
+    /// command was delayed plans on the state before that command.
     fn orphans(&mut self, term: u64, index: u64, state: &ClusterState) {
         let some = state.nodes.values().any(elpis_cluster::state::Node::live)
             && state.shards.iter().any(|shard| shard.owner != 0 && !state.live(shard.owner));
         let since = self.check.orphans_since.filter(|(of, _)| some && *of == term).unwrap_or((term, index));
         self.check.orphans_since = some.then_some(since);
         if some && index - since.1 == ORPHANED_ENTRIES {
-            self.violation(format!("shards of the dead have no new owner since entry {}", since.1));
+            self.violation(format!("shards of dead nodes have had no new owner since entry {}", since.1));
         }
     }
 
-    /// A node has applied entries up to here, or a snapshot of them.
+    /// Compares a node's state with the reference after it has applied entries or a snapshot up to `index`.
     pub(crate) fn applied(&mut self, host: usize, index: u64, state: &ClusterState) {
         if let Some(reference) = self.check.state_at(index)
             && **reference != *state
         {
-            self.violation(format!("host {host} has another state after entry {index}"));
+            self.violation(format!("host {host} has a different state after entry {index}"));
         }
     }
 
-    /// openraft lets two lead one term, the later with the higher id, so this alone is no violation.
+    /// Records a leader. openraft allows two leaders in one term if the later one has the higher id, so that
+    /// alone is not a violation.
     pub(crate) fn leads(&mut self, node: NodeId, term: u64) {
         self.check.leaders.insert((term, node));
-        self.note(|| format!("node {node} leads term {term}"));
+        self.note(|| format!("node {node} is the leader of term {term}"));
     }
 
-    /// A client's command was acknowledged at this index in this term.
+    /// Records that a client command was acknowledged at this index and term.
     pub(crate) fn acknowledged(&mut self, index: u64, term: u64) {
         self.check.acked.insert(index, term);
     }
 
-    /// A server works on a shard now.
+    /// Records that a service is working on a shard, and checks that its epoch is not stale.
     pub(crate) fn acts(&mut self, node: NodeId, shard: u16, epoch: u64) {
         self.check.acted += 1;
         let (last, who) = self.check.acts.get(&shard).copied().unwrap_or_default();
         if (epoch < last || (epoch == last && who != node)) && !self.clocks_stood() {
             self.violation(format!(
-                "node {node} works on shard {shard} in epoch {epoch} after node {who} did in epoch {last}"
+                "node {node} worked on shard {shard} in epoch {epoch} after node {who} did in epoch \
+                 {last}"
             ));
         }
         if epoch >= last {
@@ -157,11 +162,12 @@ impl World {
         }
     }
 
-    /// A server works by this time: right to the seconds as long as a majority of the voters has right clocks and runs.
+    /// Checks the cluster time that a service uses. It must be accurate to seconds as long as a quorum of
+    /// voters is running with correct clocks.
     pub(crate) fn works_at(&mut self, node: NodeId, unix_ms: i64) {
         let off = unix_ms - self.unix_ms(0);
         if off.abs() > OFF_MS && virtual_ms() >= self.unsure_until_ms && !self.clocks_stood() {
-            self.violation(format!("node {node} works by a time that is {off} ms off"));
+            self.violation(format!("node {node} uses a cluster time that is off by {off} ms"));
         }
     }
 
@@ -169,7 +175,7 @@ impl World {
         virtual_ms() < self.frozen_until_ms
     }
 
-    /// No two servers may have the right to act on one shard.
+    /// Checks that no two services hold a valid lease for the same shard.
     pub(crate) fn scan(&mut self) {
         let unheard = |host: &&usize| self.wall_is_wrong(**host) || !node::host(**host, |host| host.up);
         if self.voters.iter().filter(unheard).count() * 2 >= self.voters.len() {
@@ -193,16 +199,17 @@ impl World {
         }
     }
 
-    /// A leader claims by a profile for which a member has no patience.
+    /// Reports a leader whose lease validity exceeds a member's election delay.
     pub(crate) fn breaks_claim(&mut self, node: NodeId, claim: &str, least: &str) {
         if !self.clocks_stood() {
             self.violation(format!(
-                "node {node} claims by {claim} while a member has the patience of {least}"
+                "node {node} uses the lease validity of {claim} while a member has the election delay \
+                 of {least}"
             ));
         }
     }
 
-    /// Rights that are valid now by their hosts' clocks.
+    /// Returns the leases that are currently valid on their hosts' clocks.
     fn live_rights(&self) -> impl Iterator<Item = &Right> {
         (1..HOSTS).filter_map(|host| {
             let right = self.check.rights[host].as_ref()?;
@@ -210,7 +217,7 @@ impl World {
         })
     }
 
-    /// Shards whose owner has the right to act.
+    /// Returns the number of shards whose owner holds a valid lease.
     pub(crate) fn covered(&self) -> u32 {
         let mut all = [0u64; 64];
         for right in self.live_rights() {
@@ -221,12 +228,13 @@ impl World {
         all.iter().map(|part| part.count_ones()).sum()
     }
 
-    /// Why a host can run no checks.
+    /// Returns the reason why a host cannot run checks, or an empty string if it can.
     pub(crate) fn prober_trouble(&self, host: usize) -> String {
         if self.no_prober[host] { "network-server is down".to_owned() } else { String::new() }
     }
 
-    /// In quiet times the checks of every shard are run by a node that lives and can, if there is one.
+    /// Describes a shard whose prober is dead or cannot run checks although another node could. This must not
+    /// occur in steady state.
     pub(crate) fn unprobed(&self, state: &ClusterState) -> Option<String> {
         let able = |id: &NodeId| state.live(*id) && self.hosts.get(id).is_some_and(|at| !self.no_prober[*at]);
         if !state.nodes.keys().any(able) {
@@ -234,10 +242,10 @@ impl World {
         }
         let (shard, node) =
             (0u16..4096).map(|shard| (shard, state.prober(shard))).find(|(_, node)| !able(node))?;
-        Some(format!("node {node} is to run the checks of shard {shard} and cannot"))
+        Some(format!("node {node} is the prober of shard {shard} but cannot run checks"))
     }
 
-    /// Nothing that was acknowledged is missing from what was applied.
+    /// Checks that every acknowledged entry is in the applied log.
     pub(crate) fn nothing_lost(&mut self) {
         let lost: Vec<u64> = self
             .check
@@ -250,7 +258,7 @@ impl World {
             .map(|(index, _)| *index)
             .collect();
         for index in lost {
-            self.violation(format!("the acknowledged entry {index} is lost"));
+            self.violation(format!("acknowledged entry {index} was lost"));
         }
     }
 }
@@ -267,7 +275,7 @@ fn changed(before: &ClusterState, after: &ClusterState) -> usize {
     before.shards.iter().zip(after.shards.iter()).filter(|(a, b)| a.owner != b.owner && a.owner != 0).count()
 }
 
-/// I1 and I5: what one entry may change of the shards.
+/// Returns the violations of invariants I1 and I5 in the shard changes made by one entry.
 fn transition(before: &ClusterState, after: &ClusterState) -> Vec<String> {
     let mut wrong = Vec::new();
     for ((old, new), shard) in before.shards.iter().zip(after.shards.iter()).zip(0u16..) {
@@ -275,13 +283,13 @@ fn transition(before: &ClusterState, after: &ClusterState) -> Vec<String> {
             continue;
         }
         if new.named < old.named || new.epoch < old.epoch || new.epoch > new.named {
-            wrong.push(format!("shard {shard}: an epoch went back: {old:?} to {new:?}"));
+            wrong.push(format!("shard {shard}: an epoch decreased: {old:?} to {new:?}"));
         }
         let same = new.owner == old.owner;
         if !same && new.epoch <= old.epoch {
             wrong.push(format!("shard {shard}: a new owner without a new epoch: {old:?} to {new:?}"));
         }
-        // In one entry a node may die and come back; then its session says so.
+        // A node may die and return within one entry. Its session then differs.
         let died = |id: NodeId| {
             !after.live(id)
                 || !before.live(id)
@@ -290,11 +298,11 @@ fn transition(before: &ClusterState, after: &ClusterState) -> Vec<String> {
         };
         let completed = old.to == Some(new.owner) && new.epoch == old.named;
         if !same && !completed && !died(old.owner) {
-            wrong.push(format!("shard {shard}: taken from a living owner: {old:?} to {new:?}"));
+            wrong.push(format!("shard {shard}: taken from a live owner: {old:?} to {new:?}"));
         }
         let taken_back = same && old.to.is_some() && new.to.is_none() && new.epoch == old.epoch;
         if taken_back && !died(old.owner) {
-            wrong.push(format!("shard {shard}: a release was taken back: {old:?} to {new:?}"));
+            wrong.push(format!("shard {shard}: a release was revoked: {old:?} to {new:?}"));
         }
     }
     wrong.truncate(3);

@@ -1,7 +1,9 @@
-//! The database as far as the fence needs it: one row a writer, transactions that hold a share lock on it, state of
-//! shards. It stands outside the hosts and never fails; messages to it are late.
+//! Minimal database model for fencing: one fence row per writer, transactions that hold a shared lock on that
+//! row, and per-shard state. The database is outside the hosts and never fails, but messages to it are
+//! delayed.
 //!
-//! There is no slot key here on purpose: a slot recorded twice must be a violation, not a refusal.
+//! There is deliberately no slot key: a slot that is recorded twice must be reported as a violation, not
+//! rejected.
 
 use crate::rt::{place, sleep_us, spawn_at, virtual_ms};
 use crate::world::world;
@@ -9,7 +11,7 @@ use elpis_node_api::NodeId;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
-/// `idle_transaction_timeout`.
+/// MariaDB's `idle_transaction_timeout`, in milliseconds.
 const IDLE_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +33,7 @@ struct State {
     read_epoch: u64,
 }
 
-/// A result of a shard.
+/// A check result for one shard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Result {
     pub(crate) shard: u16,
@@ -61,7 +63,8 @@ impl Db {
         Some(self.next)
     }
 
-    /// Applies, or says that the transaction was gone; with what is wrong about it.
+    /// Applies a transaction. Returns whether it was committed (`false` if it no longer exists) and any
+    /// invariant violations.
     fn commit(&mut self, txn: u64, results: &[Result]) -> (bool, Vec<String>) {
         let mut wrong = Vec::new();
         let Some(open) = self.open.remove(&txn) else { return (false, wrong) };
@@ -88,7 +91,7 @@ impl Db {
         (true, wrong)
     }
 
-    /// Whether transactions of these writers are in the way; idle ones are thrown out.
+    /// Aborts idle transactions, then returns whether any of these writers still has an open one.
     fn busy(&mut self, rows: &[(NodeId, u64, u64)]) -> bool {
         let now = virtual_ms();
         self.open.retain(|_, open| now - open.since_ms <= IDLE_MS);
@@ -96,7 +99,7 @@ impl Db {
     }
 }
 
-/// Runs a query after a delay and answers after another; both go on when the asker dies.
+/// Runs a query after one delay and responds after another. Both steps continue if the caller dies.
 async fn query<T: Send + 'static>(work: impl Fn() -> Option<T> + Send + 'static) -> Option<T> {
     let (tx, rx) = oneshot::channel();
     let (there, back) = world(|w| {
@@ -114,11 +117,11 @@ async fn query<T: Send + 'static>(work: impl Fn() -> Option<T> + Send + 'static)
         sleep_us(back).await;
         drop(tx.send(answer));
     });
-    debug_assert!(place() != 0, "asked by a process");
+    debug_assert!(place() != 0, "queries must come from a simulated process");
     rx.await.ok()
 }
 
-/// Raises rows to at least these sessions and incarnations, after the transactions in the way.
+/// Raises fence rows to at least these sessions and incarnations, once conflicting transactions have ended.
 pub(crate) async fn raise(rows: Vec<(NodeId, u64, u64)>) -> bool {
     let raised = query(move || {
         world(|w| {
@@ -151,12 +154,12 @@ pub(crate) async fn read(shards: Vec<(u16, u64)>) -> Option<Vec<(u16, u64, i64)>
     .await
 }
 
-/// Begins a transaction: its first statement is the fence. `None` = no such row.
+/// Begins a transaction whose first statement checks the fence. Returns `None` if no fence row matches.
 pub(crate) async fn begin(writer: NodeId, session: u64, incarnation: u64) -> Option<u64> {
     query(move || Some(world(|w| w.db.begin(writer, session, incarnation)))).await.flatten()
 }
 
-/// Commits; false = nothing was written.
+/// Commits a transaction. Returns `false` if nothing was written.
 pub(crate) async fn commit(txn: u64, results: Vec<Result>) -> bool {
     let done = query(move || {
         Some(world(|w| {

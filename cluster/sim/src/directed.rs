@@ -1,4 +1,5 @@
-//! Faults that need several things at the right moment: each aims at a rule around elections and transfers.
+//! Targeted faults: precisely timed sequences, each of which tests one rule about elections or leadership
+//! transfers.
 
 use crate::faults::restart;
 use crate::node::{host, running};
@@ -12,7 +13,8 @@ thread_local! {
     static VOTE_PLAN: RefCell<Option<(Group, u64)>> = const { RefCell::new(None) };
 }
 
-/// Takes the plan for the voter that votes next: the group, and for how long its candidate is cut off.
+/// Takes the fault planned for the next voter that grants a vote: the cluster, and how long to isolate the
+/// candidate.
 pub(crate) fn vote_plan() -> Option<(Group, u64)> {
     if !world(|w| std::mem::take(&mut w.kill_after_vote)) {
         return None;
@@ -20,10 +22,10 @@ pub(crate) fn vote_plan() -> Option<(Group, u64)> {
     VOTE_PLAN.take()
 }
 
-/// One of them, until it is over.
+/// Injects one random targeted fault and waits for it to end.
 pub(crate) async fn any(group: &Group) {
     let kind = world(|w| w.rng.between(0, 5));
-    world(|w| w.note(|| format!("directed fault {kind}")));
+    world(|w| w.note(|| format!("targeted fault {kind}")));
     match kind {
         0 => drop(transfer(group).await),
         1 => transfer_and_lose_the_old_leader(group).await,
@@ -41,12 +43,13 @@ fn pair(a: usize, b: usize, on: bool) {
     });
 }
 
-/// Cuts or joins one host from these.
+/// Cuts or restores the links between one host and the given hosts.
 fn apart(at: usize, from: &[usize], on: bool) {
     from.iter().filter(|b| **b != at).for_each(|b| pair(at, *b, on));
 }
 
-/// A leader that may give its leadership away, and who follows it.
+/// Waits for a leader that has been in office long enough to transfer leadership. Returns its host and those
+/// of its followers.
 async fn settled(group: &Group) -> Option<(usize, Vec<usize>)> {
     let until = virtual_ms() + 14_000;
     let mut seen = (0, 0, virtual_ms());
@@ -83,13 +86,14 @@ async fn transfer(group: &Group) -> Option<(usize, usize)> {
     let (at, followers) = settled(group).await?;
     let to = world(|w| w.rng.pick(&followers))?;
     world(|w| w.still_clients = true);
-    // So that the follower has everything.
+    // Let the follower catch up.
     sleep_ms(250).await;
     begin_transfer(at, to)?;
     Some((at, to))
 }
 
-/// The old leader is cut off right after, alone or with one that hears nobody else.
+/// Isolates the old leader right after a transfer, either alone or with one node that can reach only that
+/// leader.
 async fn transfer_and_lose_the_old_leader(group: &Group) {
     let Some((at, followers)) = settled(group).await else { return };
     let Some(to) = world(|w| w.rng.pick(&followers)) else { return };
@@ -106,7 +110,8 @@ async fn transfer_and_lose_the_old_leader(group: &Group) {
     }
     let _ = begin_transfer(at, to);
     let (wait, hold, deaf) = world(|w| (w.rng.between(3, 20), w.rng.between(2500, 7000), w.rng.chance(60)));
-    // Deaf at once, it does not hear its successor's call for votes and goes on as if it led.
+    // With its inbound links cut immediately, the old leader misses its successor's vote request and keeps
+    // acting as leader.
     if deaf {
         world(|w| without.iter().for_each(|b| w.cut(*b, at, true)));
     }
@@ -122,7 +127,7 @@ async fn transfer_and_lose_the_old_leader(group: &Group) {
     }
 }
 
-/// The new leader is cut off as soon as it leads, and a follower restarts at once.
+/// Isolates the new leader as soon as it is elected, and immediately restarts a follower.
 async fn transfer_and_lose_the_new_leader(group: &Group) {
     let Some((at, to)) = transfer(group).await else { return };
     let others: Vec<usize> = group.voters.iter().copied().filter(|b| *b != at && *b != to).collect();
@@ -142,7 +147,8 @@ async fn transfer_and_lose_the_new_leader(group: &Group) {
     apart(to, &group.hosts, false);
 }
 
-/// The leader dies; the first voter for another one dies straight after its vote; the leader comes back.
+/// Kills the leader, kills the first voter for its successor right after the vote, and then restarts the old
+/// leader.
 async fn vote_and_die(group: &Group) {
     let Some(at) = leader(&group.hosts) else { return };
     let (back, after) = world(|w| (w.rng.between(4000, 8000), w.rng.between(200, 2500)));
@@ -153,8 +159,9 @@ async fn vote_and_die(group: &Group) {
     world(|w| w.kill_after_vote = false);
 }
 
-/// A follower that has just given its leader a majority restarts at once, cut off from it, while another voter has not
-/// heard that leader for longer than its promise holds; a third node hears the old leader only.
+/// Restarts a follower that has just given its leader a quorum, and cuts it off from that leader. Meanwhile
+/// another voter has had no contact with the leader for longer than its election delay, and a third node can
+/// reach only the old leader.
 async fn promise_and_restart(group: &Group) {
     let Some(at) = leader(&group.hosts) else { return };
     let Some(node) = running(at) else { return };
@@ -162,7 +169,7 @@ async fn promise_and_restart(group: &Group) {
     let longest = node.patience.timings().election_max_ms;
     drop(node);
     let voters: Vec<usize> = group.voters.iter().copied().filter(|b| *b != at).collect();
-    // With three voters one follower makes the majority, with five two do.
+    // A quorum needs one follower with three voters, and two with five.
     let (near, far) = voters.split_at(voters.len() / 2);
     let (near, far) = if world(|w| w.rng.chance(50)) { (near, far) } else { (far, near) };
     let learners: Vec<usize> = group.hosts.iter().copied().filter(|b| !group.voters.contains(b)).collect();

@@ -1,4 +1,4 @@
-//! The disk under redb: what was not synced may be lost or torn at a crash.
+//! Simulated disk for redb. Unsynced writes may be lost or torn in a crash.
 
 use crate::node;
 use crate::rt::spawn_at;
@@ -16,17 +16,17 @@ struct Disk {
     durable: Vec<u8>,
     current: Vec<u8>,
     dirty: BTreeSet<usize>,
-    /// The process that may use it.
+    /// Id of the process that has the disk open.
     user: u64,
-    /// Writes until the machine fails in the middle of one.
+    /// Number of writes until the machine crashes in the middle of one.
     fails_in: Option<u64>,
 }
 
-/// A disk of a host; it outlives its users.
+/// A host's disk, which outlives the processes that use it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedDisk(Arc<Mutex<Disk>>);
 
-/// The disk as one process sees it.
+/// One process's handle to the disk.
 #[derive(Debug)]
 pub(crate) struct Backend {
     host: usize,
@@ -44,22 +44,22 @@ impl SharedDisk {
         Backend { host, user, disk: self.clone() }
     }
 
-    /// Its user was killed.
+    /// Closes the disk after its process was killed.
     pub(crate) fn close(&self) {
         self.lock().user = 0;
     }
 
-    /// No failure is planned any more.
+    /// Cancels any scheduled failure.
     pub(crate) fn heal(&self) {
         self.lock().fails_in = None;
     }
 
-    /// The machine fails in the middle of the write after so many.
+    /// Schedules a machine crash during the write that follows the next `writes` writes.
     pub(crate) fn fail_in(&self, writes: u64) {
         self.lock().fails_in = Some(writes);
     }
 
-    /// The machine stops: of what was not synced a part stays, torn at sectors.
+    /// Simulates a machine crash: part of the unsynced data survives, torn at sector boundaries.
     pub(crate) fn crash(&self, rng: &mut Rng) {
         let mut disk = self.lock();
         let disk = &mut *disk;
@@ -89,7 +89,7 @@ impl SharedDisk {
 impl Backend {
     fn disk(&self) -> io::Result<MutexGuard<'_, Disk>> {
         let disk = self.disk.lock();
-        if disk.user == self.user { Ok(disk) } else { Err(io::Error::other("the machine is off")) }
+        if disk.user == self.user { Ok(disk) } else { Err(io::Error::other("the machine is powered off")) }
     }
 
     fn count(&self, disk: &mut Disk) -> io::Result<()> {
@@ -102,7 +102,7 @@ impl Backend {
                         node::crash(host, true);
                     }
                 });
-                return Err(io::Error::other("the machine fails"));
+                return Err(io::Error::other("the machine crashed"));
             }
             Some(left) => *left -= 1,
             None => {}

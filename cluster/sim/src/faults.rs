@@ -1,4 +1,4 @@
-//! Faults by chance, and healing.
+//! Random fault injection and recovery.
 
 use crate::directed;
 use crate::node::{self, host, running};
@@ -9,7 +9,7 @@ use crate::{Group, leader};
 use elpis_cluster::state::Command;
 use elpis_node_api::NodeId;
 
-/// Runs faults until this virtual time.
+/// Injects faults until the given virtual time.
 pub(crate) async fn run(group: &Group, until_ms: u64) {
     loop {
         let wait = world(|w| w.rng.between(1500, 11_000));
@@ -29,7 +29,7 @@ pub(crate) async fn run(group: &Group, until_ms: u64) {
     }
 }
 
-/// Everything is whole again; faults under way undo nothing afterwards.
+/// Clears all faults. The pending undo steps of active faults are skipped afterwards.
 pub(crate) async fn heal(group: &Group) {
     let mut wakers = Vec::new();
     world(|w| {
@@ -61,7 +61,7 @@ pub(crate) async fn heal(group: &Group) {
     }
 }
 
-/// Writes a command through whoever leads, until it is there or the time is up.
+/// Proposes a command through the current leader, retrying until it is committed or the attempts are used up.
 async fn tell(hosts: Vec<usize>, command: Command) {
     for _ in 0..100 {
         if let Some(node) = leader(&hosts).and_then(running) {
@@ -74,7 +74,7 @@ async fn tell(hosts: Vec<usize>, command: Command) {
     }
 }
 
-/// Stops a host and starts it again later.
+/// Stops a host and restarts it after a delay.
 pub(crate) async fn restart(group: &Group, at: usize, after_ms: u64, machine: bool) {
     if !host(at, |host| host.up) {
         return;
@@ -86,7 +86,7 @@ pub(crate) async fn restart(group: &Group, at: usize, after_ms: u64, machine: bo
     }
 }
 
-/// After so long, unless everything was healed meanwhile.
+/// Runs `undo` after `ms` milliseconds, unless all faults have been cleared by then.
 fn later(ms: u64, undo: impl FnOnce() + Send + 'static) {
     spawn_at(0, async move {
         sleep_ms(ms).await;
@@ -100,7 +100,8 @@ fn wake(wakers: Vec<std::task::Waker>) {
     wakers.into_iter().for_each(std::task::Waker::wake);
 }
 
-/// Stops the processes of a host for a while; its clock goes on, or stands as in a virtual machine that is stopped.
+/// Pauses a host's processes for a while. The clock keeps running or, if `frozen`, stops as in a suspended
+/// virtual machine.
 fn pause(at: usize, ms: u64, frozen: bool) {
     wake(world(|w| {
         if frozen {
@@ -124,14 +125,14 @@ fn cut(pairs: Vec<(usize, usize)>, ms: u64) {
     later(ms, move || world(|w| pairs.iter().for_each(|(a, b)| w.cut(*a, *b, false))));
 }
 
-/// One fault by chance; it ends by itself.
+/// Injects one random fault, which ends automatically.
 fn any(group: &Group) {
     let all = &group.hosts;
     let (kind, mut at, ms, other) = world(|w| {
         let at = w.rng.pick(all).unwrap_or(1);
         (w.rng.between(0, 17), at, w.rng.between(200, 9000), w.rng.pick(all).unwrap_or(1))
     });
-    // Half of the time it is the one that leads.
+    // Target the leader half of the time.
     if world(|w| w.rng.chance(50)) {
         at = leader(all).unwrap_or(at);
     }
@@ -173,7 +174,7 @@ fn any(group: &Group) {
             });
         }
         14 => {
-            // A hung server, and moves that wait for it.
+            // A hung service, and shard moves that wait for it.
             let server = host(at, |host| host.server_place);
             wake(world(|w| w.pause_place(server, true)));
             later(ms + 6000, move || wake(world(|w| w.pause_place(server, false))));
@@ -186,7 +187,7 @@ fn any(group: &Group) {
             later(ms, move || world(|w| w.slow_disk[at] = 0));
         }
         _ => {
-            // In the middle of a write.
+            // Crash in the middle of a write.
             let writes = world(|w| w.rng.between(0, 60));
             let group = group.clone();
             host(at, |host| host.disk.clone()).fail_in(writes);
@@ -218,12 +219,13 @@ fn drain(hosts: Vec<usize>, node: NodeId, ms: u64) {
     });
 }
 
-/// A voter granted its vote: where that is the plan, it dies straight after, and its candidate is cut off.
+/// Handles a granted vote. If such a fault is planned, kills the voter immediately and isolates its
+/// candidate.
 pub(crate) fn voted(voter: usize, candidate: NodeId) {
     let Some((group, back)) = directed::vote_plan() else { return };
     spawn_at(0, async move {
         let candidate = world(|w| w.hosts.get(&candidate).copied().unwrap_or(0));
-        world(|w| w.note(|| format!("host {voter} dies straight after its vote for host {candidate}")));
+        world(|w| w.note(|| format!("host {voter} crashes right after voting for host {candidate}")));
         let (after, cut_in) = world(|w| (w.rng.between(10, 200), w.rng.between(4, 12)));
         let mut cutting = group.clone();
         cutting.hosts.retain(|at| *at != candidate);

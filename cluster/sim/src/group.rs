@@ -1,9 +1,10 @@
-//! The database group in the simulator: the real planner and the real decisions of the supervisors on MariaDB's twins.
+//! Database group simulator: runs the real planner and the real supervisor logic against MariaDB models.
 //!
-//! A seed is a run of random steps: replication moves by one transaction, a supervisor does one thing, a report or an
-//! order arrives late or never, the leader looks, a client writes; and faults: servers killed, stopped and ended in
-//! order, nodes killed, links cut, leaders deposed who do not know it. Then everything heals. What is agreed on (Raft)
-//! is one register here: its own simulator is the crate's other half.
+//! A seed is a sequence of random steps: replication advances by one transaction, a supervisor takes one
+//! action, a report or command is delayed or lost, the leader plans, or a client writes. Faults kill, pause
+//! or shut down servers, kill nodes, cut links, and depose leaders without their knowledge. Finally all
+//! faults are cleared. Raft is modelled as a single register here; the rest of this crate simulates Raft
+//! itself.
 
 mod act;
 mod faults;
@@ -15,28 +16,28 @@ use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, VecDeque};
 
 const NODES: usize = 3;
-/// Random steps with faults, and without.
+/// Number of random steps with faults, and after the faults are cleared.
 const STEPS: u64 = 6_000;
 const HEAL: u64 = 12_000;
-/// Milliseconds of a step.
+/// Duration of a step, in milliseconds.
 const STEP_MS: i64 = 20;
-/// Rows of the supervisors.
+/// Offset of the row ids that supervisors write.
 const OWN: u64 = 1 << 40;
 
-/// What a seed gave.
+/// The result of one seed.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The seed that was run.
     pub seed: u64,
-    /// What was not kept; empty = all held.
+    /// Invariant violations. Empty if the run passed.
     pub violations: Vec<String>,
-    /// Epochs of the database that began.
+    /// Number of database epochs started.
     pub epochs: u64,
-    /// Of them with another primary.
+    /// Number of those epochs that changed the primary.
     pub promotions: u64,
-    /// Rows that clients were told are safe.
+    /// Number of rows acknowledged to clients.
     pub acknowledged: usize,
-    /// Copies made anew.
+    /// Number of replicas rebuilt.
     pub rebuilt: u64,
 }
 
@@ -44,27 +45,27 @@ impl std::fmt::Display for Report {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "database seed {}: {} epochs, {} promotions, {} copies made anew, {} rows acknowledged",
+            "database seed {}: {} epochs, {} promotions, {} replicas rebuilt, {} rows acknowledged",
             self.seed, self.epochs, self.promotions, self.rebuilt, self.acknowledged
         )?;
         self.violations.iter().try_for_each(|violation| write!(f, "\n  VIOLATION {violation}"))
     }
 }
 
-/// A node: its supervisor, and what has reached it.
+/// A node's supervisor state, and the last command it received.
 #[derive(Debug, Default)]
 struct Node {
     up: bool,
-    /// The leader believes so.
+    /// Whether the leader considers the node alive.
     live: bool,
     memory: Memory,
     instance: u64,
-    /// Newest (term, round) obeyed.
+    /// Term and round of the newest accepted command.
     newest: (u64, u64),
     order: Option<Order>,
-    /// Of its disk, as the supervisor sees it.
+    /// Disk space level, as seen by the supervisor.
     room: Room,
-    /// A row of its own that waits for its acknowledgement.
+    /// A row written by the supervisor that is waiting for its acknowledgement.
     waits: Option<(u64, Action)>,
 }
 
@@ -77,10 +78,10 @@ struct Sim {
     leader: usize,
     planner: Planner,
     reports: BTreeMap<NodeId, Told>,
-    /// On their way, in order per sender: (to whom, what).
+    /// Commands in flight, in order per sender: (recipient, (term, round), command).
     orders: VecDeque<(usize, (u64, u64), Order)>,
     told: VecDeque<(u64, usize, Told)>,
-    /// A new primary that is lost at this moment, before the others have all that it has.
+    /// Time at which a new primary will crash before the replicas have caught up, and its node.
     falls: Option<(i64, usize)>,
     now_ms: i64,
     rows: u64,
@@ -124,7 +125,7 @@ pub fn run(seed: u64, verbose: bool) -> Report {
     }
     sim.steps(3_000);
     if !sim.well() {
-        sim.violation(&format!("a new group does not work: {:?}", sim.group));
+        sim.violation(&format!("a new group is not healthy: {:?}", sim.group));
     }
     sim.calm = false;
     sim.steps(STEPS);
@@ -151,7 +152,7 @@ impl Sim {
     fn steps(&mut self, count: u64) {
         for _ in 0..count {
             self.now_ms += STEP_MS;
-            // Several small things happen in the time of one look.
+            // Several small events happen within one polling interval.
             for _ in 0..4 {
                 self.step();
             }
@@ -194,13 +195,13 @@ impl Sim {
         }
     }
 
-    /// A supervisor looks and tells; the message may be lost or late.
+    /// Sends a supervisor's status report, which may be lost or delayed.
     fn tell(&mut self, node: usize) {
         if !self.nodes[node].up || self.rng.chance(if self.calm { 0 } else { 10 }) {
             return;
         }
         let this = &self.nodes[node];
-        // What was obeyed of an earlier leader says nothing of this one's rounds.
+        // Rounds of an earlier leader are unrelated to the rounds of the current one.
         let echo = if this.newest.0 == self.term { this.newest.1 } else { 0 };
         let same = this.memory.instance == this.instance;
         let memory = if same { this.memory.clone() } else { Memory::default() };
@@ -208,7 +209,7 @@ impl Sim {
         self.told.push_back((self.term, node, told));
     }
 
-    /// Messages arrive, orders also out of order.
+    /// Delivers pending messages. Commands may arrive out of order.
     fn deliver(&mut self) {
         for _ in 0..self.rng.between(0, 4) {
             let Some((term, node, told)) = self.told.pop_front() else { break };
@@ -236,7 +237,7 @@ impl Sim {
         let plan =
             self.planner.plan(&self.group, &live, &self.reports, id(self.leader), |_| false, self.now_ms);
         let seen = self.reports.values().all(|told| told.echo <= plan.round);
-        assert!(seen, "a round of the future");
+        assert!(seen, "a report echoes a future round");
         for (node, order) in plan.orders {
             if self.calm || !self.rng.chance(10) {
                 self.orders.push_back((place(node), (self.term, plan.round), order));
@@ -272,16 +273,16 @@ impl Sim {
         }
         if !self.well() {
             let locals: Vec<Local> = (0..NODES).map(|node| self.local(node)).collect();
-            self.violation(&format!("not well after healing: {:?} {locals:#?}", self.group));
+            self.violation(&format!("not healthy after the faults were cleared: {:?} {locals:#?}", self.group));
             return;
         }
-        self.nothing_lost("in the end");
+        self.nothing_lost("at the end");
         self.servers.settle();
         let primary = place(self.group.primary);
         let rows = self.servers.at(primary).rows();
         for node in 0..NODES {
             if self.servers.at(node).rows() != rows {
-                self.violation(&format!("node {} holds other rows than the primary", id(node)));
+                self.violation(&format!("node {} has different rows than the primary", id(node)));
             }
         }
     }

@@ -1,9 +1,10 @@
-//! The deterministic simulator: real Raft (openraft on virtual time), log store (redb on a disk that forgets), state
-//! machine, leases, planner and leader; simulated are processes, links, clocks, disks, servers and the database.
+//! Deterministic cluster simulator. Raft (openraft on virtual time), the log store (redb on a lossy disk),
+//! the state machine, leases, the planner and the leader are the real code. Processes, links, clocks, disks,
+//! services and the database are simulated.
 //!
-//! A seed is one run of at least 120 virtual seconds: a cluster is made, at least six faults in at least 112 of them,
-//! then everything heals.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a tool of tests: it says what broke by panicking
+//! A seed is one run of at least 120 virtual seconds: a cluster is formed, at least six faults are injected
+//! over at least 112 seconds, and then all faults are cleared.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // test tooling reports failures by panicking
 
 mod check;
 mod db;
@@ -31,7 +32,7 @@ use std::io;
 use world::world;
 
 openraft::declare_raft_types!(
-    /// The product's types on the simulator's runtime.
+    /// The product's Raft types on the simulator's runtime.
     pub(crate) SimConfig:
         D = Proposal,
         R = Outcome,
@@ -58,54 +59,54 @@ impl Config for SimConfig {
     }
 }
 
-/// How the group of a seed is set.
+/// Timing and snapshot settings of a seed's cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
-    /// With which the cluster is made.
+    /// Initial timing profile.
     pub(crate) profile: Profile,
     pub(crate) snapshot_after: u64,
 }
 
-/// The group of a seed.
+/// The cluster of one seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) timing: Timing,
-    /// Hosts, by number from 1.
+    /// Host numbers, starting at 1.
     pub(crate) hosts: Vec<usize>,
-    /// Those of them that vote.
+    /// The hosts that are voters.
     pub(crate) voters: Vec<usize>,
 }
 
-/// What a seed gave.
+/// The result of one seed.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The seed that was run.
     pub seed: u64,
-    /// What was not kept; empty = all held.
+    /// Invariant violations. Empty if the run passed.
     pub violations: Vec<String>,
-    /// Hash of everything that was noted.
+    /// Hash of the trace.
     pub trace: u64,
     /// Length of the run in virtual time.
     pub virtual_ms: u64,
-    /// Faults that were made.
+    /// Number of faults injected.
     pub faults: u32,
     /// Index of the last Raft entry.
     pub entries: u64,
-    /// Terms with a leader.
+    /// Number of terms with a leader.
     pub leaders: usize,
-    /// Sessions that were declared over.
+    /// Number of sessions declared expired.
     pub deaths: u64,
-    /// Shards that changed owner.
+    /// Number of shard ownership changes.
     pub moved: u64,
-    /// Probes.
+    /// Number of probes run.
     pub acted: u64,
-    /// Results the database took.
+    /// Number of results stored in the database.
     pub recorded: u64,
-    /// Writes the fence refused.
+    /// Number of writes rejected by the fence.
     pub fenced: u64,
-    /// Changes of the profile, and how often nodes started anew for one.
+    /// Number of profile changes, and of the node restarts they caused.
     pub profiles: (u64, u64),
-    /// Virtual time from the last fault's end until all was well.
+    /// Virtual time from the end of the last fault until the cluster was healthy.
     pub healed_ms: u64,
 }
 
@@ -113,8 +114,9 @@ impl std::fmt::Display for Report {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "seed {}: {} virtual s, {} faults, {} entries, {} leaders, {} deaths, {} shards changed owner, {} probes, \
-             {} results, {} fenced, {} steps of the profile, {} starts for them, healed in {} ms, trace {:016x}",
+            "seed {}: {} virtual s, {} faults, {} entries, {} leaders, {} deaths, {} shards changed \
+             owner, {} probes, {} results, {} fenced, {} profile changes, {} profile restarts, \
+             recovered in {} ms, trace {:016x}",
             self.seed,
             self.virtual_ms / 1000,
             self.faults,
@@ -164,10 +166,10 @@ pub fn run(seed: u64, verbose: bool) -> Report {
     }
 }
 
-/// Runs seeds on all cores; what they gave, in no order.
+/// Runs seeds on all cores and returns their results in arbitrary order.
 ///
 /// # Panics
-/// When a seed does.
+/// If a seed panics.
 pub fn seeds<T: Send>(seeds: std::ops::RangeInclusive<u64>, run: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let threads = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
     let next = std::sync::Mutex::new(seeds);
@@ -181,7 +183,7 @@ pub fn seeds<T: Send>(seeds: std::ops::RangeInclusive<u64>, run: impl Fn(u64) ->
     })
 }
 
-/// How long the faults go on, and how soon after them everything must be well.
+/// Duration of the fault phase, and the time allowed for recovery after it.
 const FAULTS_MS: u64 = 112_000;
 const HEAL_MS: u64 = 15_000;
 
@@ -193,7 +195,7 @@ async fn life() -> u64 {
             _ => Profile::Lan,
         };
         let snapshot_after = w.rng.between(20, 150);
-        // Half of the groups are of three, as most clusters are.
+        // Half of the clusters have three nodes, the most common size.
         let count: u64 = w.rng.pick(&[3, 3, 4, 5]).unwrap_or(3);
         let voters = if count == 5 && w.rng.chance(50) { 5 } else { 3 };
         let hosts: Vec<usize> = (1..=usize::try_from(count).unwrap_or(3)).collect();
@@ -202,20 +204,20 @@ async fn life() -> u64 {
     world(|w| w.voters = group.voters.clone());
     spawn_at(0, watch());
     if let Err(why) = form(&group).await {
-        world(|w| w.violation(format!("the cluster could not be made: {why}")));
+        world(|w| w.violation(format!("cannot form the cluster: {why}")));
         return 0;
     }
     if let Err(why) = well(&group, 60_000).await {
-        world(|w| w.violation(format!("a new cluster does not work: {why}")));
+        world(|w| w.violation(format!("a new cluster is not healthy: {why}")));
         return 0;
     }
-    world(|w| w.note(|| format!("faults begin: {group:?}")));
+    world(|w| w.note(|| format!("fault injection starts: {group:?}")));
     spawn_at(0, clients(group.hosts.clone()));
-    // In half of the seeds the profile changes while faults go on.
+    // In half of the seeds, the profile changes during the fault phase.
     if world(|w| w.rng.chance(50)) {
         spawn_at(0, profiles(group.hosts.clone()));
     }
-    // In half of them network servers come and go.
+    // In half of the seeds, network servers stop and start.
     if world(|w| w.rng.chance(50)) {
         spawn_at(0, probers(group.hosts.clone()));
     }
@@ -225,23 +227,23 @@ async fn life() -> u64 {
     if world(|w| w.violations.is_empty()) {
         match well(&group, HEAL_MS).await {
             Ok(()) => {}
-            Err(why) => world(|w| w.violation(format!("not well {HEAL_MS} ms after the last fault: {why}"))),
+            Err(why) => world(|w| w.violation(format!("not healthy {HEAL_MS} ms after the last fault: {why}"))),
         }
     }
     let healed_ms = virtual_ms() - healing;
-    // What is left in flight lands, and nothing else happens.
+    // Let in-flight messages arrive, without further faults.
     sleep_ms(8000).await;
     if world(|w| w.violations.is_empty())
         && let Err(why) = well(&group, 5000).await
     {
-        world(|w| w.violation(format!("not well any more: {why}")));
+        world(|w| w.violation(format!("no longer healthy: {why}")));
     }
     world(world::World::nothing_lost);
     healed_ms
 }
 
-/// Looks at the rights all the time: every new one is looked at when it comes, so this finds what clocks that stood
-/// left behind.
+/// Checks periodically for overlapping leases. Every new lease is checked when it is granted, so this only
+/// finds overlaps caused by frozen clocks.
 async fn watch() {
     loop {
         sleep_ms(20).await;
@@ -249,7 +251,7 @@ async fn watch() {
     }
 }
 
-/// The node that leads, by what the nodes believe: of the highest term.
+/// Returns the host of the node that considers itself leader in the highest term.
 pub(crate) fn leader(hosts: &[usize]) -> Option<usize> {
     let leads = |at: &usize| {
         let (term, leads, ..) = running(*at)?.hint();
@@ -271,7 +273,7 @@ fn admission(at: usize) -> Command {
     }
 }
 
-/// Makes the cluster as the product does.
+/// Forms the cluster in the same way as the product.
 async fn form(group: &Group) -> Result<(), String> {
     let kept = Some(Kept { patience: group.timing.profile, step: 1 });
     node::host(1, |host| (host.id, host.kept) = (FIRST_NODE, kept));
@@ -283,7 +285,7 @@ async fn form(group: &Group) -> Result<(), String> {
             break node;
         }
         if virtual_ms() > 10_000 {
-            return Err("the first node does not start".to_owned());
+            return Err("the first node did not start".to_owned());
         }
     };
     let text = |error: &dyn std::fmt::Display| error.to_string();
@@ -300,12 +302,12 @@ async fn form(group: &Group) -> Result<(), String> {
             break;
         }
     }
-    begun.ok_or("the first entry is not written")?;
+    begun.ok_or("the first entry was not committed")?;
     let mut ids = BTreeSet::from([FIRST_NODE]);
     for at in group.hosts.iter().copied().skip(1) {
-        let written = first.write(admission(at)).await.ok_or("a node is not admitted")?;
+        let written = first.write(admission(at)).await.ok_or("a node was not admitted")?;
         let Outcome(Some(Ok(Applied::Admitted(id)))) = written.data else {
-            return Err(format!("a node is not admitted: {:?}", written.data));
+            return Err(format!("a node was not admitted: {:?}", written.data));
         };
         node::host(at, |host| (host.id, host.kept) = (id, kept));
         world(|w| w.hosts.insert(id, at));
@@ -329,11 +331,12 @@ async fn form(group: &Group) -> Result<(), String> {
         mode: "endpoint".to_owned(),
         ready,
     };
-    first.write(database).await.ok_or("the database is not set")?;
+    first.write(database).await.ok_or("the database setting was not committed")?;
     Ok(())
 }
 
-/// An operator changes the profile now and then, sometimes before the last change is done.
+/// Simulates an operator who changes the profile occasionally, sometimes before the previous change has
+/// completed.
 async fn profiles(hosts: Vec<usize>) {
     loop {
         let (wait, profile) = world(|w| (w.rng.between(3000, 40_000), w.rng.pick(&Profile::ALL)));
@@ -348,7 +351,7 @@ async fn profiles(hosts: Vec<usize>) {
     }
 }
 
-/// Network servers end and begin again; as they are at the end of the faults they stay.
+/// Stops and starts network servers. Each stays in the state it has at the end of the fault phase.
 async fn probers(hosts: Vec<usize>) {
     loop {
         let (wait, at) = world(|w| (w.rng.between(500, 20_000), w.rng.pick(&hosts)));
@@ -357,12 +360,13 @@ async fn probers(hosts: Vec<usize>) {
         world(|w| {
             w.no_prober[at] = !w.no_prober[at];
             let runs = !w.no_prober[at];
-            w.note(|| format!("the network server of host {at} runs: {runs}"));
+            w.note(|| format!("network server of host {at} running: {runs}"));
         });
     }
 }
 
-/// Waits until one node leads, all live, every shard has an owner that may act, and all have applied the same.
+/// Waits until there is one leader, all nodes are live, every shard has an owner with a valid lease, and all
+/// nodes have applied the same entries.
 async fn well(group: &Group, within_ms: u64) -> Result<(), String> {
     let until = virtual_ms() + within_ms;
     loop {
@@ -378,7 +382,7 @@ async fn well(group: &Group, within_ms: u64) -> Result<(), String> {
 }
 
 fn unwell(group: &Group) -> Option<String> {
-    let Some(at) = leader(&group.hosts) else { return Some("nobody leads".to_owned()) };
+    let Some(at) = leader(&group.hosts) else { return Some("no leader".to_owned()) };
     let leads = running(at)?;
     let (_, _, _, applied) = leads.hint();
     let state = leads.state();
@@ -399,10 +403,10 @@ fn unwell(group: &Group) -> Option<String> {
         return Some(why);
     }
     let covered = world(|w| w.covered());
-    (covered < 4096 && state.moves().next().is_none()).then(|| format!("{covered} shards can be worked on"))
+    (covered < 4096 && state.moves().next().is_none()).then(|| format!("only {covered} shards have an owner with a valid lease"))
 }
 
-/// Clients that change something now and then; what is acknowledged must stay.
+/// Simulates clients that write occasionally. Acknowledged writes must never be lost.
 async fn clients(hosts: Vec<usize>) {
     let mut number = 0u64;
     loop {
@@ -411,7 +415,7 @@ async fn clients(hosts: Vec<usize>) {
         if world(|w| w.still_clients) {
             continue;
         }
-        // Sometimes one that does not lead, or not any more.
+        // Sometimes pick a random node, which may not be the leader, or no longer.
         let at = if number.is_multiple_of(4) { at } else { leader(&hosts) };
         let Some(node) = at.and_then(running) else { continue };
         number += 1;

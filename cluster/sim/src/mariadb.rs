@@ -1,9 +1,10 @@
-//! MariaDB servers as far as a failover can tell: binary log, engine, relay log, semi-synchronous acknowledgements.
+//! Model of the parts of MariaDB that matter for failover: binary log, storage engine, relay log and
+//! semi-synchronous acknowledgements.
 //!
-//! PURE. They behave as servers of 10.11 were measured to, not as one would wish; `tests/sim/mariadb` runs the same scripts
-//! on them and on real ones. A transaction is one row. Every server is set as the nodes' own are
-//! (docs/decisions/0011-settings-of-mariadb.md): binary log synced at each commit, `AFTER_SYNC`, no time-out of an
-//! acknowledgement, one GTID domain.
+//! No I/O. The model reproduces the measured behaviour of MariaDB 10.11, including its flaws;
+//! `tests/sim/mariadb` runs the same scripts on the model and on real servers. A transaction is one row.
+//! Every server is configured like those on the nodes (docs/decisions/0011-settings-of-mariadb.md): binary
+//! log synced on each commit, `AFTER_SYNC`, no acknowledgement timeout, one GTID domain.
 
 mod replication;
 
@@ -14,51 +15,52 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct Event {
     /// Sequence number of the GTID.
     pub seq: u64,
-    /// `server_id` under which it was written first.
+    /// `server_id` of the server that originally wrote the transaction.
     pub server: u32,
-    /// The row it inserts.
+    /// The inserted row.
     pub row: u64,
 }
 
-/// `init_rpl_role`: how recovery treats what is in the binary log and not yet for good in the engine.
+/// `init_rpl_role`: how crash recovery treats transactions that are in the binary log but not yet durable in
+/// the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It is committed.
+    /// They are committed.
     Master,
-    /// It is cut off the binary log, acknowledged or not.
+    /// They are truncated from the binary log, even if they were acknowledged.
     Slave,
 }
 
-/// What a client knows of its transaction.
+/// The outcome of a transaction, as seen by its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// The server said OK.
+    /// The server returned OK.
     Acknowledged,
-    /// The COMMIT has no answer.
+    /// The COMMIT has not returned.
     Hangs,
-    /// The server is gone, or said no: nothing is known.
+    /// The server died or returned an error, so the outcome is unknown.
     Unknown,
-    /// It was refused: `read_only`, or no server.
+    /// The transaction was rejected: the server is `read_only` or down.
     Refused,
 }
 
 /// Why a replication thread stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stopped {
-    /// 1236: the source does not have the position that the replica stands at.
+    /// Error 1236: the source does not have the replica's position.
     Diverged,
-    /// 1950: a local write stands where the next transaction belongs.
+    /// Error 1950: a local write has taken the sequence number of the next transaction.
     OutOfOrder,
 }
 
-/// A server. What is public of it is what SQL would show.
+/// One server. The public fields are those that can be observed through SQL.
 #[derive(Clone, Debug, Default)]
 pub struct Server {
-    /// `server_id`: of this start.
+    /// `server_id` since the last start.
     pub id: u32,
-    /// The process runs.
+    /// Whether the process is running.
     pub up: bool,
-    /// The process is stopped by a signal: it answers nothing and keeps everything.
+    /// Whether the process is stopped by a signal: it does not respond, but keeps its state.
     pub stopped: bool,
     /// `read_only`.
     pub read_only: bool,
@@ -68,29 +70,31 @@ pub struct Server {
     pub semi_slave: bool,
     /// `gtid_strict_mode`.
     pub strict: bool,
-    /// Source it replicates from.
+    /// The replication source.
     pub source: Option<usize>,
-    /// IO thread runs, connected or not.
+    /// Whether the IO thread is running, connected or not.
     pub io: bool,
-    /// SQL thread runs.
+    /// Whether the SQL thread is running.
     pub sql: bool,
-    /// Why a thread stopped by itself.
+    /// The error that stopped a replication thread.
     pub error: Option<Stopped>,
     binlog: Vec<Event>,
-    /// Events that others see; those behind wait for an acknowledgement.
+    /// Number of events visible to readers. Later events are waiting for an acknowledgement.
     committed: usize,
-    /// Rows that are not in the binary log yet: of groups of commits it takes one beside the one that waits.
+    /// Rows that are not in the binary log yet. The log accepts only one more commit group behind a waiting
+    /// one.
     queued: Vec<u64>,
-    /// Commits wait, and a replica that acknowledges is connected and has received all: nothing ends that. Until it is ended.
+    /// Whether commits are waiting although a semi-synchronous replica is connected and has received
+    /// everything. Only a restart resolves this.
     stuck: bool,
-    /// Events whose commit survives a crash in the engine, too.
+    /// Number of events whose commit is also durable in the engine.
     flushed: usize,
     relay: VecDeque<Event>,
     io_pos: u64,
     slave_pos: u64,
-    /// The IO thread announced itself as one that acknowledges.
+    /// Whether the IO thread connected as a semi-synchronous replica.
     acks: bool,
-    /// The source has looked at its position, as it does once for each connection.
+    /// Whether the source has validated this replica's position, which it does once per connection.
     looked_at: bool,
 }
 
@@ -99,50 +103,51 @@ impl Server {
         self.binlog.last().map_or(0, |event| event.seq)
     }
 
-    /// Rows that a reader sees.
+    /// Returns the rows that are visible to readers.
     #[must_use]
     pub fn rows(&self) -> BTreeSet<u64> {
         self.binlog.iter().take(self.committed).map(|event| event.row).collect()
     }
 
-    /// `@@gtid_binlog_pos`: sequence and server.
+    /// Returns `@@gtid_binlog_pos`: the sequence number and server id.
     #[must_use]
     pub fn binlog_pos(&self) -> Option<Event> {
         self.binlog.last().copied()
     }
 
-    /// `Gtid_IO_Pos`, the sequence number.
+    /// Returns the sequence number of `Gtid_IO_Pos`.
     #[must_use]
     pub fn io_pos(&self) -> u64 {
         self.io_pos
     }
 
-    /// `@@gtid_slave_pos`, the sequence number.
+    /// Returns the sequence number of `@@gtid_slave_pos`.
     #[must_use]
     pub fn slave_pos(&self) -> u64 {
         self.slave_pos
     }
 
-    /// Commits that wait for an acknowledgement (the server's own counter says one, however many wait).
+    /// Returns the number of commits waiting for an acknowledgement. MariaDB's own counter shows 1 however
+    /// many are waiting.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.binlog.len() - self.committed
     }
 
-    /// The binary log holds this server's transactions up to where it stands, and no others.
+    /// Returns whether this server's binary log matches that of `other` up to this server's position.
     #[must_use]
     pub fn same_as(&self, other: &Server) -> bool {
         let other = other.binlog.iter().filter(|event| event.seq <= self.last_seq());
         self.binlog.iter().map(|event| event.row).eq(other.map(|event| event.row))
     }
 
-    /// Whether it answers SQL.
+    /// Returns whether the server responds to SQL.
     #[must_use]
     pub fn answers(&self) -> bool {
         self.up && !self.stopped
     }
 
-    /// What waits will never be acknowledged.
+    /// Returns whether the waiting commits will never be acknowledged.
     #[must_use]
     pub fn stuck(&self) -> bool {
         self.stuck
@@ -155,41 +160,41 @@ impl Server {
 
     fn commit(&mut self, upto: usize) {
         self.committed = self.committed.max(upto);
-        // The flush of the next one's prepare carries the one before.
+        // Flushing the prepare of the next transaction also flushes the commit of the previous one.
         self.flushed = self.flushed.max(self.committed.saturating_sub(1));
     }
 }
 
-/// Groups of commits that are in the binary log and wait; each transaction is one of its own.
+/// Maximum number of commit groups that wait in the binary log. Each transaction is its own group.
 const GROUPS: usize = 2;
 
-/// Servers and the links between them.
+/// A set of servers and the links between them.
 #[derive(Clone, Debug, Default)]
 pub struct Servers {
     all: Vec<Server>,
-    /// Links that are cut, lower number first.
+    /// Cut links, with the lower server number first.
     cut: BTreeSet<(usize, usize)>,
-    /// Servers and the replicas that they refuse.
+    /// Pairs of a server and a replica that it blocks.
     refused: BTreeSet<(usize, usize)>,
     outcomes: BTreeMap<u64, Outcome>,
-    /// Transactions that clients wait for: row to server.
+    /// Transactions that clients are waiting for, as a map from row to server.
     clients: BTreeMap<u64, usize>,
 }
 
 impl Servers {
-    /// So many, all down and empty.
+    /// Creates `count` servers, all down and empty.
     #[must_use]
     pub fn new(count: usize) -> Servers {
         Servers { all: vec![Server::default(); count], ..Servers::default() }
     }
 
-    /// One of them.
+    /// Returns the server with this number.
     #[must_use]
     pub fn at(&self, server: usize) -> &Server {
         &self.all[server]
     }
 
-    /// Starts the process with the settings of the product: a replica, semi-synchronous, strict, read-only.
+    /// Starts a server with the product's settings: a semi-synchronous, strict, read-only replica.
     pub fn start(&mut self, server: usize, role: Role, id: u32) {
         let one = &mut self.all[server];
         if one.up {
@@ -227,12 +232,13 @@ impl Servers {
         });
     }
 
-    /// SIGKILL.
+    /// Simulates SIGKILL.
     pub fn kill(&mut self, server: usize) {
         self.gone(server);
     }
 
-    /// SIGTERM: an orderly end, which commits what waits for an acknowledgement.
+    /// Simulates SIGTERM: a clean shutdown, which commits the transactions that are waiting for an
+    /// acknowledgement.
     pub fn terminate(&mut self, server: usize) {
         let one = &mut self.all[server];
         if !one.answers() {
@@ -243,17 +249,17 @@ impl Servers {
         self.gone(server);
     }
 
-    /// SIGSTOP and SIGCONT.
+    /// Simulates SIGSTOP or SIGCONT.
     pub fn pause(&mut self, server: usize, stopped: bool) {
         self.all[server].stopped = stopped && self.all[server].up;
     }
 
-    /// A second without commits: the engine's log is flushed.
+    /// Simulates one second without commits, after which the engine's log is flushed.
     pub fn idle(&mut self) {
         self.all.iter_mut().filter(|one| one.answers()).for_each(|one| one.flushed = one.committed);
     }
 
-    /// Cuts or heals the replication link between two.
+    /// Cuts or restores the replication link between two servers.
     pub fn cut(&mut self, a: usize, b: usize, cut: bool) {
         let link = (a.min(b), a.max(b));
         if cut {
@@ -263,13 +269,13 @@ impl Servers {
         };
     }
 
-    /// The server's node lets these replicas in no more, and what they have open is ended.
+    /// Blocks these replicas from connecting to the server, and closes their open connections.
     pub fn refuse(&mut self, server: usize, replicas: &[usize]) {
         self.refused.retain(|(at, _)| *at != server);
         self.refused.extend(replicas.iter().map(|replica| (server, *replica)));
     }
 
-    /// Its copy is thrown away and made anew of the source's, which a replica may be read from while it works.
+    /// Discards the server's data and copies it from `source`, which can keep working during the copy.
     pub fn rebuild(&mut self, server: usize, source: usize) {
         self.gone(server);
         let from = &self.all[source];
@@ -280,7 +286,7 @@ impl Servers {
             Server { binlog, committed: count, flushed: count, slave_pos, ..Server::default() };
     }
 
-    /// A client inserts a row and waits for the answer.
+    /// Inserts a row as a client that waits for the response.
     pub fn insert(&mut self, server: usize, row: u64) -> Outcome {
         if self.all[server].read_only {
             self.outcomes.insert(row, Outcome::Refused);
@@ -289,7 +295,7 @@ impl Servers {
         self.insert_as_admin(server, row)
     }
 
-    /// The same by an account with `READ_ONLY ADMIN`.
+    /// Inserts a row using an account with `READ_ONLY ADMIN`.
     pub fn insert_as_admin(&mut self, server: usize, row: u64) -> Outcome {
         let one = &mut self.all[server];
         let outcome = if !one.up {
@@ -315,13 +321,13 @@ impl Servers {
         outcome
     }
 
-    /// What the client of a row knows by now.
+    /// Returns the outcome that the row's client has seen so far.
     #[must_use]
     pub fn outcome(&self, row: u64) -> Outcome {
         self.outcomes.get(&row).copied().unwrap_or(Outcome::Unknown)
     }
 
-    /// Rows that were acknowledged.
+    /// Returns the rows that were acknowledged.
     pub fn acknowledged(&self) -> impl Iterator<Item = u64> + '_ {
         self.outcomes.iter().filter(|(_, outcome)| **outcome == Outcome::Acknowledged).map(|(row, _)| *row)
     }
@@ -341,7 +347,7 @@ impl Servers {
         }
     }
 
-    /// `SET GLOBAL read_only`; `false` = it hangs, because a COMMIT waits.
+    /// Runs `SET GLOBAL read_only`. Returns `false` if the statement hangs because a COMMIT is waiting.
     pub fn set_read_only(&mut self, server: usize, on: bool) -> bool {
         let one = &mut self.all[server];
         if !one.answers() || (on && one.waiting() > 0) {
@@ -351,7 +357,7 @@ impl Servers {
         true
     }
 
-    /// `SET GLOBAL rpl_semi_sync_master_enabled`; off says OK to all that wait.
+    /// Runs `SET GLOBAL rpl_semi_sync_master_enabled`. Disabling it returns OK to all waiting clients.
     pub fn set_semi_master(&mut self, server: usize, on: bool) {
         if !self.all[server].answers() {
             return;
@@ -359,26 +365,26 @@ impl Servers {
         self.all[server].semi_master = on;
         if !on {
             self.release(server, self.all[server].binlog.len());
-            // What was written since.
+            // Also release the queued rows that the first call wrote to the binary log.
             self.release(server, self.all[server].binlog.len());
         }
     }
 
-    /// `SET GLOBAL rpl_semi_sync_slave_enabled`; counts from the next start of the IO thread.
+    /// Runs `SET GLOBAL rpl_semi_sync_slave_enabled`, which takes effect at the next start of the IO thread.
     pub fn set_semi_slave(&mut self, server: usize, on: bool) {
         if self.all[server].answers() {
             self.all[server].semi_slave = on;
         }
     }
 
-    /// `SET GLOBAL server_id`.
+    /// Runs `SET GLOBAL server_id`.
     pub fn set_id(&mut self, server: usize, id: u32) {
         if self.all[server].answers() {
             self.all[server].id = id;
         }
     }
 
-    /// `SET GLOBAL gtid_strict_mode`.
+    /// Runs `SET GLOBAL gtid_strict_mode`.
     pub fn set_strict(&mut self, server: usize, on: bool) {
         if self.all[server].answers() {
             self.all[server].strict = on;

@@ -1,4 +1,4 @@
-//! Messages between hosts, and openraft's network on them.
+//! Simulated messaging between hosts, and openraft's network layer on top of it.
 
 use crate::SimConfig;
 use crate::node::{Node, running};
@@ -17,18 +17,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Why there was no answer.
+/// Why a request failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum NetFail {
-    #[error("no answer in time")]
+    #[error("request timed out")]
     Lost,
-    #[error("nobody listens there")]
+    #[error("connection refused")]
     Refused,
     #[error("{0}")]
     Said(String),
 }
 
-/// Asks another host. Question and answer travel by themselves: they arrive late, also when nobody waits any more.
+/// Sends a request to another host. The request and response travel independently of the caller: they may
+/// arrive late, even after the caller has timed out.
 pub(crate) async fn call<T, F, Fut>(to: usize, ttl: Duration, work: F) -> Result<T, NetFail>
 where
     T: Send + 'static,
@@ -62,18 +63,18 @@ where
     let answered = Rt::timeout(ttl, async move {
         match rx.await {
             Ok(answer) => answer,
-            // Lost on the way: the asker does not know and waits.
+            // The message was lost. The caller cannot know that and waits for its timeout.
             Err(_) => std::future::pending().await,
         }
     });
     answered.await.unwrap_or(Err(NetFail::Lost))
 }
 
-/// Makes openraft's clients.
+/// Factory for openraft's network clients.
 #[derive(Debug)]
 pub(crate) struct Factory;
 
-/// One of them.
+/// Network client for one target host.
 #[derive(Debug)]
 pub(crate) struct Client {
     to: usize,

@@ -1,5 +1,5 @@
-//! A node agent on a host: real Raft, log store, state machine, leases and leader; the shell around them is the
-//! simulator's (pace and rules as in the node agent).
+//! A simulated node daemon. Raft, the log store, the state machine, leases and the leader are the real code;
+//! the tasks that drive them belong to the simulator and use the same intervals and rules as the node daemon.
 
 use crate::disk::SharedDisk;
 use crate::net::{Factory, NetFail, call};
@@ -30,22 +30,22 @@ use tokio::sync::{Notify, watch};
 
 const CALL: Duration = Duration::from_millis(400);
 const PROPOSE: Duration = Duration::from_secs(5);
-/// A leader does not give its leadership away so soon after its election.
+/// Minimum time after its election before a leader transfers leadership.
 const SETTLE_MS: i64 = 10_000;
 
 type TheRaft = Raft<SimConfig, Checked>;
 
-/// What a host keeps over restarts.
+/// Host state that survives restarts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Host {
     pub(crate) id: NodeId,
     pub(crate) disk: SharedDisk,
-    /// Counter of started servers.
+    /// Number of times the service has been started.
     pub(crate) incarnation: u64,
     pub(crate) agent_place: u64,
     pub(crate) server_place: u64,
     pub(crate) up: bool,
-    /// What its `node.json` says of the profile.
+    /// The timing profile saved in `node.json`.
     pub(crate) kept: Option<profile::Kept>,
 }
 
@@ -54,17 +54,17 @@ thread_local! {
     static RUNNING: RefCell<[Option<Arc<Node>>; HOSTS]> = RefCell::default();
 }
 
-/// Works on what a host keeps.
+/// Runs a closure on a host's persistent state.
 pub(crate) fn host<T>(host: usize, work: impl FnOnce(&mut Host) -> T) -> T {
     HOSTS_KEPT.with_borrow_mut(|hosts| work(&mut hosts[host]))
 }
 
-/// The node agent that runs on a host.
+/// Returns the node daemon running on a host, if any.
 pub(crate) fn running(host: usize) -> Option<Arc<Node>> {
     RUNNING.with_borrow(|nodes| nodes.get(host).cloned().flatten())
 }
 
-/// Forgets all hosts.
+/// Resets all hosts.
 pub(crate) fn forget_all() {
     drop(RUNNING.take());
     HOSTS_KEPT.set(Default::default());
@@ -99,7 +99,7 @@ fn boot_ms() -> i64 {
     world(|w| w.boot_ms(w.host_of(place())))
 }
 
-/// Kills what runs on a host; the disk loses what was not synced when the machine goes as well.
+/// Kills a host's node daemon. If `machine` is set, also kills its service and loses unsynced disk writes.
 pub(crate) fn crash(at: usize, machine: bool) {
     let (agent, server) = host(at, |host| {
         host.up = false;
@@ -115,7 +115,7 @@ pub(crate) fn crash(at: usize, machine: bool) {
         }
         wakers
     });
-    // A killed process loses nothing that it had written; a machine does.
+    // Killing a process loses no written data, but a machine crash does.
     let disk = host(at, |host| host.disk.clone());
     if machine {
         world(|w| disk.crash(&mut w.rng));
@@ -126,7 +126,7 @@ pub(crate) fn crash(at: usize, machine: bool) {
     wakers.drain(..).for_each(std::task::Waker::wake);
 }
 
-/// Starts the node agent of a host, and its server when that is not alive.
+/// Starts a host's node daemon, and its service if that is not running.
 pub(crate) fn start(at: usize, timing: Timing) {
     let (id, server_place) = host(at, |host| (host.id, host.server_place));
     let agent = world(|w| w.process(at));
@@ -135,9 +135,10 @@ pub(crate) fn start(at: usize, timing: Timing) {
         if let Err(error) = Node::open(at, id, agent, timing).await {
             let alive = world(|w| w.alive(agent));
             if alive && host(at, |host| host.agent_place) == agent {
-                // A disk that failed while starting is a crash that is under way; anything else is a violation.
+                // A disk failure during startup means that a crash is in progress. Any other error is a
+                // violation.
                 sleep_ms(50).await;
-                world(|w| w.violation(format!("host {at} does not start: {error}")));
+                world(|w| w.violation(format!("host {at} failed to start: {error}")));
             }
         }
     });
@@ -150,7 +151,7 @@ impl Node {
     async fn open(at: usize, id: NodeId, place: u64, timing: Timing) -> std::io::Result<()> {
         let backend = host(at, |host| host.disk.open(at, place));
         let mut store = LogStore::<SimConfig>::open_backend(backend).await?;
-        // After the cluster was made no node here is ever alone.
+        // Once the cluster has been formed, no simulated node is ever the only member.
         let sole = store.get_log_state().await?.last_log_id.is_none() && store.read_vote().await?.is_none();
         let (machine, state) = StateMachine::open(store.clone()).await?;
         let changed = Arc::new(Notify::new());
@@ -214,12 +215,13 @@ impl Node {
         Arc::clone(&self.state.borrow())
     }
 
-    /// By the clock of its host.
+    /// Returns the time on the host's boot clock.
     fn boot_ms(&self) -> i64 {
         world(|w| w.boot_ms(self.host))
     }
 
-    /// Raft as seen now; ask from its own tasks, ages are of its clock.
+    /// Returns the current Raft view. Call this only from the node's own tasks, because ages are measured on
+    /// its clock.
     pub(crate) fn view(&self) -> RaftView {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -229,7 +231,7 @@ impl Node {
         raft_view_of(&metrics, kept.elected, kept.transferring, boot, time_of)
     }
 
-    /// (term, leads, leader, last applied) from outside.
+    /// Returns (term, is leader, leader, last applied index). Can be called from any task.
     pub(crate) fn hint(&self) -> (u64, bool, Option<NodeId>, u64) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -239,7 +241,7 @@ impl Node {
 
     pub(crate) fn may_vote(&self) -> Result<(), NetFail> {
         if self.quiet.silent(self.boot_ms(), self.sole) {
-            return Err(NetFail::Said("this voter started just now".to_owned()));
+            return Err(NetFail::Said("this voter has only just started".to_owned()));
         }
         Ok(())
     }
@@ -325,7 +327,7 @@ impl Node {
         self.changed.notify_one();
     }
 
-    /// Its turn came, for another profile.
+    /// Restarts the node daemon for a profile change, if the leader has requested it.
     fn start_anew(&self, anew: bool) {
         let kept = host(self.host, |host| host.kept);
         if !anew || kept.is_none_or(|kept| kept.patience == self.patience) || world(|w| w.calm) {
@@ -345,7 +347,8 @@ impl Node {
         });
     }
 
-    /// No leader that may grant claims more than any member is patient for, by what it runs with and would start with.
+    /// Checks that a leader that may grant leases never uses a lease validity above any member's election
+    /// delay, whether running or saved.
     fn check_claim(&self, view: &RaftView, state: &ClusterState) {
         let claim = state.profile.claims(self.patience);
         let mut granter = Granter::new(LeaseTimings::of(self.patience));
@@ -377,7 +380,7 @@ impl Node {
         (grant, view.applied_index, anew)
     }
 
-    /// Tells the server of the lease and of the map.
+    /// Publishes the lease and the shard map to the service.
     async fn publish(self: Arc<Self>) {
         loop {
             let view = self.view();
@@ -404,7 +407,7 @@ impl Node {
             };
             Server::frame(self.host, lease, state);
             let _ = Rt::timeout(Duration::from_millis(100), self.changed.notified()).await;
-            // Not more often than a frame takes.
+            // Do not publish faster than a frame can be delivered.
             sleep_us(1000).await;
         }
     }
@@ -438,14 +441,14 @@ impl Node {
         }
     }
 
-    /// Writes a command, if this node leads.
+    /// Proposes a command. Returns `None` unless this node is the leader and commits it in time.
     pub(crate) async fn write(&self, command: Command) -> Option<ClientWriteResponse<SimConfig>> {
         let written = Rt::timeout(PROPOSE, self.raft.client_write(Proposal(command))).await.ok()?.ok()?;
         world(|w| w.acknowledged(written.log_id.index, written.log_id.leader_id.term));
         Some(written)
     }
 
-    /// Gives the leadership away, by the rules of the product.
+    /// Transfers leadership, following the product's rules.
     pub(crate) async fn transfer(&self, to: NodeId) -> bool {
         let view = self.view();
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -456,7 +459,7 @@ impl Node {
             return false;
         }
         self.kept().transferring = view.term;
-        world(|w| w.note(|| format!("node {} gives term {} away to {to}", self.id, view.term)));
+        world(|w| w.note(|| format!("node {} transfers leadership of term {} to {to}", self.id, view.term)));
         self.raft.trigger().transfer_leader(to).await.is_ok()
     }
 

@@ -1,7 +1,9 @@
-//! openraft's runtime here: `openraft-rt-sim` with processes that can be paused and killed, and a clock for each host.
+//! openraft runtime for the simulator: `openraft-rt-sim` plus processes that can be paused and killed, and
+//! one clock per host.
 //!
-//! Every task runs in a *cage* that belongs to a place (a process of a host). A cage of a dead place drops its task, a
-//! cage of a paused place does not poll it. `Instant` is the monotonic clock of the host whose task reads it.
+//! Every task is wrapped in a `ProcessTask` that belongs to a simulated process. The wrapper drops its task
+//! when the process is dead, and does not poll it while the process is paused. `Instant` is the monotonic
+//! clock of the host whose task reads it.
 
 use crate::world::{Poll as Allowed, World, world};
 use openraft::AsyncRuntime;
@@ -18,21 +20,22 @@ use std::time::Duration;
 
 thread_local! {
     static PLACE: Cell<u64> = const { Cell::new(0) };
-    /// Virtual time of the poll under way: it stands still in one, and the runtime's own clock is behind a lock.
+    /// Virtual time of the current poll. It is cached because it cannot advance during a poll and the
+    /// runtime's own clock is behind a lock.
     static NOW: Cell<u64> = const { Cell::new(0) };
 }
 
-/// The place whose task is polled; 0 = the world itself.
+/// Returns the id of the process whose task is being polled, or 0 for the simulator itself.
 pub(crate) fn place() -> u64 {
     PLACE.with(Cell::get)
 }
 
-/// Nanoseconds of virtual time since the start.
+/// Returns the virtual time since the start, in nanoseconds.
 pub(crate) fn virtual_ns() -> u64 {
     NOW.get()
 }
 
-/// A poll begins.
+/// Refreshes the cached virtual time at the start of a poll.
 fn look_at_clock() {
     NOW.set(
         openraft_rt_sim::SimInstant::try_now()
@@ -40,7 +43,7 @@ fn look_at_clock() {
     );
 }
 
-/// Milliseconds of virtual time since the start.
+/// Returns the virtual time since the start, in milliseconds.
 pub(crate) fn virtual_ms() -> u64 {
     virtual_ns() / 1_000_000
 }
@@ -106,7 +109,7 @@ impl<F: Future> Future for Cage<F> {
     }
 }
 
-/// Spawns in a place.
+/// Spawns a task in the given process.
 pub(crate) fn spawn_at<F>(place: u64, future: F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -121,7 +124,7 @@ thread_local! {
     static LOCAL: RefCell<(Vec<Task>, Option<Waker>)> = const { RefCell::new((Vec::new(), None)) };
 }
 
-/// The same for a future that cannot be sent (openraft's start); it is polled by [`with_locals`].
+/// Spawns a `!Send` future (openraft's startup) in the given process. It is polled by [`with_locals`].
 pub(crate) fn spawn_local_at(place: u64, future: impl Future<Output = ()> + 'static) {
     let id = world(World::cage);
     let waker = LOCAL.with_borrow_mut(|(tasks, waker)| {
@@ -133,7 +136,7 @@ pub(crate) fn spawn_local_at(place: u64, future: impl Future<Output = ()> + 'sta
     }
 }
 
-/// Runs a future and the local tasks beside it.
+/// Runs a future together with the local tasks.
 pub(crate) async fn with_locals<T>(main: impl Future<Output = T>) -> T {
     let mut main = Box::pin(main);
     let done = std::future::poll_fn(|cx| {
@@ -151,7 +154,7 @@ pub(crate) async fn with_locals<T>(main: impl Future<Output = T>) -> T {
     done
 }
 
-/// A spawned task.
+/// Join handle of a spawned task.
 pub(crate) struct Handle<T>(SimJoinHandle<Option<T>>);
 
 impl<T> Future for Handle<T> {
@@ -161,7 +164,7 @@ impl<T> Future for Handle<T> {
     }
 }
 
-/// Nanoseconds of a host's monotonic clock.
+/// An instant on a host's monotonic clock, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Local(u64);
 
@@ -203,7 +206,7 @@ impl openraft::Instant for Local {
     }
 }
 
-/// Sleeps by the clock of the host that sleeps.
+/// A sleep that is measured on the clock of the sleeping host.
 pub(crate) struct Sleep {
     until: u64,
     host: usize,
@@ -228,13 +231,13 @@ impl Future for Sleep {
     }
 }
 
-/// A deadline around a future.
+/// A future with a deadline.
 pub(crate) struct Timeout<F> {
     future: Pin<Box<F>>,
     sleep: Sleep,
 }
 
-/// The deadline passed.
+/// Error returned when a deadline has passed.
 #[derive(Debug)]
 pub(crate) struct Elapsed;
 

@@ -1,4 +1,5 @@
-//! A model of the server processes of a host: they act on a grid of slots under the gate, and store under the fence.
+//! Model of a host's services: they run checks on a grid of slots while their lease is valid, and store the
+//! results under the fence.
 
 use crate::check::{Right, ShardSet, shard_set};
 use crate::db;
@@ -11,12 +12,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Of so many shards each does work; of all others only the right to do it is looked at.
+/// Only one in this many shards does actual work. For the others, only the ownership is checked.
 const SAMPLE: u16 = 128;
 const SAMPLES: usize = SHARDS / SAMPLE as usize;
 const SLOT_MS: i64 = 200;
 
-/// A frame of the watch stream, and when it arrives (boot clock of the host, microseconds).
+/// A frame of the watch stream, with its arrival time (microseconds on the host's boot clock).
 struct Frame {
     at_us: u64,
     lease: Lease,
@@ -34,14 +35,14 @@ enum Phase {
         epoch: u64,
         last_slot: i64,
     },
-    /// Nothing new is begun; what was begun is written first. `ack` = epoch of the planned move.
+    /// No new work is started, and pending results are written first. `ack` is the epoch of the planned move.
     Draining {
         epoch: u64,
         ack: Option<u64>,
     },
 }
 
-/// Phases of the shards that work is done for.
+/// Phases of the sampled shards.
 #[derive(Default)]
 struct Phases([Option<Phase>; SAMPLES]);
 
@@ -51,21 +52,22 @@ impl Phases {
     }
 }
 
-/// What a server knows; its tasks share it by a thread-local (one server a host).
+/// State of a service, which its tasks share through a thread-local (one service per host).
 struct Kept {
     place: u64,
     id: NodeId,
     incarnation: u64,
     gate: Gate,
     map: Option<Arc<ClusterState>>,
-    /// The map that all shards were last compared with, when, and whether it asks for releases.
+    /// The map used for the last full comparison of all shards, the time of that comparison, and whether the
+    /// map requests releases.
     compared: Option<(Arc<ClusterState>, u64, bool)>,
     shards: ShardSet,
     session: u64,
     registered: bool,
     registering: bool,
     phases: Phases,
-    /// Epoch in which a shard was given away, by number; 0 = none.
+    /// Epoch in which each shard was released, by shard number. 0 if it was not released.
     given: Vec<u64>,
     raised: BTreeMap<NodeId, u64>,
     results: Vec<db::Result>,
@@ -76,7 +78,7 @@ thread_local! {
     static KEPT: RefCell<[Option<Kept>; HOSTS]> = RefCell::default();
 }
 
-/// Works on the server of the host whose task asks, if that task belongs to its present process.
+/// Runs a closure on a host's service state, if the calling task belongs to the current service process.
 fn kept<T>(at: usize, work: impl FnOnce(&mut Kept) -> T) -> Option<T> {
     KEPT.with_borrow_mut(|kept| kept[at].as_mut().filter(|kept| kept.place == place()).map(work))
 }
@@ -84,7 +86,7 @@ fn kept<T>(at: usize, work: impl FnOnce(&mut Kept) -> T) -> Option<T> {
 pub(crate) struct Server;
 
 impl Server {
-    /// Starts the server process of a host.
+    /// Starts the service process of a host.
     pub(crate) fn start(at: usize) {
         let place = world(|w| {
             w.check.rights[at] = None;
@@ -117,18 +119,18 @@ impl Server {
         spawn_at(place, run(at));
     }
 
-    /// Kills it.
+    /// Kills the service process of a host.
     pub(crate) fn kill(at: usize) {
         let server = host(at, |host| host.server_place);
         let wakers = world(|w| {
             w.check.rights[at] = None;
-            w.note(|| format!("server of host {at} killed"));
+            w.note(|| format!("service of host {at} killed"));
             w.kill(server)
         });
         wakers.into_iter().for_each(std::task::Waker::wake);
     }
 
-    /// The node agent sends a frame; frames of one stream stay in order.
+    /// Queues a frame from the node daemon. Frames of one stream stay in order.
     pub(crate) fn frame(at: usize, lease: Lease, state: Arc<ClusterState>) {
         let at_us = world(|w| {
             let late = if w.rng.chance(2) { w.rng.between(5, 60) * 1000 } else { 0 };
@@ -138,7 +140,7 @@ impl Server {
             let queue = &mut inbox[at];
             let at_us = queue.back().map_or(at_us, |last| last.at_us.max(at_us));
             queue.push_back(Frame { at_us, lease, state });
-            // Of a stopped server: the buffer is bounded, what it reads last counts.
+            // Bound the buffer of a paused service. Only the last frame that it reads matters.
             if queue.len() > 64 {
                 queue.pop_front();
             }
@@ -170,17 +172,17 @@ fn take_frames(at: usize) {
 }
 
 impl Kept {
-    /// The session, when the lease is valid right now.
+    /// Returns the session if the lease is currently valid.
     fn session_if_valid(&self, at: usize) -> Option<u64> {
         let lease = self.gate.lease();
         (world(|w| w.boot_ms(at)) < lease.until_boot_ms).then_some(lease.session)
     }
 
-    /// Follows lease and map.
+    /// Applies the current lease and shard map.
     fn obey(&mut self, at: usize) {
         let lease = self.gate.lease();
         if lease.session != self.session {
-            // Another session: nothing of the old one counts.
+            // The session changed, so discard all state of the old one.
             self.session = lease.session;
             self.registered = false;
             self.compared = None;
@@ -199,7 +201,8 @@ impl Kept {
             return;
         }
         let Some(map) = self.map.clone() else { return };
-        // All shards when the map is new, and releases now and then: a new node agent wants to hear them again.
+        // Compare all shards when the map has changed. Repeat this periodically while releases are pending,
+        // because a restarted node daemon needs the acknowledgements again.
         let all = self.compared.as_ref().is_none_or(|(last, when, releases)| {
             !last.shards.shared(&map.shards) || (*releases && virtual_ms() - when >= 200)
         });
@@ -213,7 +216,7 @@ impl Kept {
         }
         let right = Some(Right { node: self.id, until_boot_ms: lease.until_boot_ms, shards: self.shards });
         world(|w| {
-            // A right that stays only runs out: two can begin to clash by a new one alone.
+            // An unchanged lease can only expire, so only a new one can create an overlap.
             if w.check.rights[at] != right {
                 w.check.rights[at] = right;
                 w.scan();
@@ -221,7 +224,7 @@ impl Kept {
         });
     }
 
-    /// Whether the map asks for releases.
+    /// Updates the shard phases from the map. Returns whether the map requests releases.
     fn follow(&mut self, at: usize, map: &Arc<ClusterState>, all: bool) -> bool {
         let mut releases = false;
         let mut acks: Vec<(u16, u64)> = Vec::new();
@@ -268,7 +271,7 @@ impl Kept {
                 }
                 (None, _, _) => {}
             }
-            // Drained: nothing of it waits or is under way.
+            // The shard is drained once none of its results is queued or being written.
             if let Some(Phase::Draining { epoch, ack }) = *phase
                 && !self.results.iter().chain(&self.flushing).any(|result| result.shard == number)
             {
@@ -307,7 +310,7 @@ async fn register(at: usize, row: (NodeId, u64, u64)) {
     });
 }
 
-/// Raises the fence, then reads state.
+/// Raises the fence, then reads the shards' state.
 async fn load_shards(at: usize, session: u64, rows: Vec<(NodeId, u64, u64)>, shards: Vec<(u16, u64)>) {
     if !rows.is_empty() {
         let told = rows.clone();
@@ -319,7 +322,7 @@ async fn load_shards(at: usize, session: u64, rows: Vec<(NodeId, u64, u64)>, sha
             }
         });
     }
-    // Only who still may reads: a reader that is over must not look like the owner.
+    // Read only with a valid lease: a reader whose session has expired must not look like the owner.
     let wanted = kept(at, |me| {
         let valid = me.session == session && me.session_if_valid(at) == Some(session);
         let loading = |(shard, epoch): &(u16, u64)| me.phases.of(*shard) == Some(Phase::Loading(*epoch));
@@ -334,7 +337,7 @@ async fn load_shards(at: usize, session: u64, rows: Vec<(NodeId, u64, u64)>, sha
             if me.phases.of(*shard) != Some(Phase::Loading(*epoch)) {
                 continue;
             }
-            // Not read: it will be asked for again.
+            // A shard that was not read will be requested again.
             let found = read.iter().find(|(number, ..)| number == shard);
             me.phases.0[usize::from(*shard / SAMPLE)] =
                 found.map(|(_, _, last_slot)| Phase::Held { epoch: *epoch, last_slot: *last_slot });
@@ -342,7 +345,7 @@ async fn load_shards(at: usize, session: u64, rows: Vec<(NodeId, u64, u64)>, sha
     });
 }
 
-/// Probes what is due.
+/// Runs the checks that are due.
 fn act(at: usize) {
     kept(at, |me| {
         let cluster_now = world(|w| w.boot_ms(at)) + me.gate.lease().cluster_offset_ms;
@@ -358,7 +361,7 @@ fn act(at: usize) {
             }
         }
         for result in done {
-            // The gate is asked right before each probe.
+            // Check the lease right before each probe.
             if me.session_if_valid(at) != Some(me.session) {
                 return;
             }
@@ -375,7 +378,7 @@ fn act(at: usize) {
     });
 }
 
-/// Stores what there is, one batch at a time.
+/// Stores pending results, one batch at a time.
 fn flush(at: usize) {
     kept(at, |me| {
         if !me.flushing.is_empty() || me.results.is_empty() || !me.registered {
@@ -398,7 +401,7 @@ async fn store(at: usize, id: NodeId, session: u64, incarnation: u64, batch: Vec
                     w.rng.between(0, 4) + late
                 });
                 sleep_ms(work).await;
-                // Right before COMMIT; what comes after it only the fence can stop.
+                // Check the lease right before COMMIT. After this point only the fence can stop the write.
                 if valid() {
                     db::commit(txn, batch).await;
                 }
@@ -408,7 +411,8 @@ async fn store(at: usize, id: NodeId, session: u64, incarnation: u64, batch: Vec
     kept(at, |me| {
         me.flushing.clear();
         if fenced && me.session == session {
-            // Raise the own row again and read state again, while lease and session are valid.
+            // Raise this writer's fence row and reload the state, provided that the lease and session are
+            // still valid.
             me.registered = false;
             me.phases = Phases::default();
             me.results.clear();
@@ -416,7 +420,7 @@ async fn store(at: usize, id: NodeId, session: u64, incarnation: u64, batch: Vec
     });
 }
 
-/// Forgets all servers and frames.
+/// Resets all services and their queued frames.
 pub(crate) fn stop_all() {
     KEPT.set(Default::default());
     INBOX.set(Default::default());

@@ -1,4 +1,4 @@
-//! The real state machine, watched entry by entry.
+//! The real state machine, wrapped to check every applied entry.
 
 use crate::SimConfig;
 use crate::world::world;

@@ -1,4 +1,5 @@
-//! What is simulated around the nodes: processes, clocks, links; and what every part writes its findings into.
+//! The simulated environment of the nodes (processes, clocks and links), which also collects the trace and
+//! the violations.
 
 use crate::check::Check;
 use crate::db::Db;
@@ -8,7 +9,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::task::Waker;
 
-/// Most hosts.
+/// Number of host slots. Slot 0 is the simulator itself.
 pub(crate) const HOSTS: usize = 6;
 
 /// A small seeded generator (SplitMix64).
@@ -25,7 +26,7 @@ impl Rng {
         let z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         z ^ (z >> 31)
     }
-    /// From `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }
@@ -41,14 +42,14 @@ impl Rng {
     }
 }
 
-/// The clocks of a host: boot time and monotonic time are one here (nothing is suspended).
+/// A host's clocks. Boot time and monotonic time are identical here, because no host is ever suspended.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     base: u64,
     base_virtual: u64,
-    /// Rate: 1 + ppm / 10^6.
+    /// Drift: the clock runs at a rate of 1 + ppm / 10^6.
     ppm: i64,
-    /// A virtual machine that is stopped: its clock stands.
+    /// Whether the clock is stopped, as in a paused virtual machine.
     frozen: bool,
     wall_ms: i64,
 }
@@ -63,12 +64,12 @@ impl Clock {
     }
 }
 
-/// So many millionths of it.
+/// Returns `ppm` millionths of a value.
 fn share(of: i64, ppm: i64) -> i64 {
     of / 1_000_000 * ppm + of % 1_000_000 * ppm / 1_000_000
 }
 
-/// A process.
+/// A simulated process.
 #[derive(Debug)]
 struct Place {
     host: usize,
@@ -77,47 +78,48 @@ struct Place {
     wakers: BTreeMap<u64, Waker>,
 }
 
-/// Whether a task may run.
+/// Whether a task may be polled.
 pub(crate) enum Poll {
     Run,
     Paused,
     Dead,
 }
 
-/// The way from a host to another.
+/// One-way network link between two hosts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Link {
-    /// So many faults cut it.
+    /// Number of active faults that cut this link.
     pub(crate) cut: u32,
-    /// Percent of messages lost.
+    /// Percentage of messages lost.
     pub(crate) drop: u64,
-    /// Added delay at most, milliseconds.
+    /// Maximum added delay, in milliseconds.
     pub(crate) slow: u64,
 }
 
 pub(crate) struct World {
     pub(crate) rng: Rng,
     clocks: [Clock; HOSTS],
-    /// By id - 1.
+    /// Processes, indexed by id - 1.
     places: Vec<Place>,
     next: u64,
     pub(crate) links: [[Link; HOSTS]; HOSTS],
     pub(crate) hosts: BTreeMap<NodeId, usize>,
-    /// Slow disks: added milliseconds at most.
+    /// Maximum added disk latency per host, in milliseconds.
     pub(crate) slow_disk: [u64; HOSTS],
-    /// A voter that grants a vote dies at once, and its candidate is cut off.
+    /// Whether the next voter that grants a vote is killed immediately and its candidate isolated.
     pub(crate) kill_after_vote: bool,
-    /// Clients write nothing: a fault needs logs of the same length.
+    /// Whether clients are paused, for faults that need logs of equal length.
     pub(crate) still_clients: bool,
-    /// Hosts whose network server is down: they can run no checks.
+    /// Hosts that cannot run checks because their network server is down.
     pub(crate) no_prober: [bool; HOSTS],
-    /// Acknowledged releases by host: what the node agent keeps of its server.
+    /// Shard releases per host that the service has acknowledged to its node daemon.
     pub(crate) seats: [BTreeMap<u16, u64>; HOSTS],
-    /// Virtual time until which clocks that stood may have let two act at once.
+    /// Virtual time until which frozen clocks may allow two nodes to work on the same shard.
     pub(crate) frozen_until_ms: u64,
-    /// Hosts that vote.
+    /// The hosts that are voters.
     pub(crate) voters: Vec<usize>,
-    /// Virtual time until which no majority of right clocks may have been heard.
+    /// Virtual time until which cluster time may be wrong, because no quorum with correct clocks was
+    /// reachable.
     pub(crate) unsure_until_ms: u64,
     pub(crate) calm: bool,
     pub(crate) faults: u32,
@@ -132,12 +134,12 @@ thread_local! {
     static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
 }
 
-/// Works on this thread's world. Nothing inside may wake or poll a task.
+/// Runs a closure on this thread's world. The closure must not wake or poll a task.
 pub(crate) fn world<T>(work: impl FnOnce(&mut World) -> T) -> T {
-    WORLD.with_borrow_mut(|world| work(world.as_mut().expect("a world")))
+    WORLD.with_borrow_mut(|world| work(world.as_mut().expect("the world is initialized")))
 }
 
-/// Makes a world for a seed.
+/// Creates the world for a seed.
 pub(crate) fn begin(seed: u64, verbose: bool) {
     let mut rng = Rng::new(seed);
     let clocks = std::array::from_fn(|host| {
@@ -149,7 +151,7 @@ pub(crate) fn begin(seed: u64, verbose: bool) {
             1 => -500,
             _ => i64::try_from(rng.between(0, 1000)).unwrap_or(0) - 500,
         };
-        // Half of the drift each: two clocks differ by 500 ppm at most.
+        // Each clock gets half of the drift, so two clocks differ by at most 500 ppm.
         let base = rng.between(100, 1_000_000) * 1_000_000_000;
         let wall_ms = i64::try_from(rng.between(0, 40)).unwrap_or(0) - 20;
         Clock { base, base_virtual: 0, ppm: ppm / 2, frozen: false, wall_ms }
@@ -180,12 +182,13 @@ pub(crate) fn begin(seed: u64, verbose: bool) {
     WORLD.with_borrow_mut(|world| *world = Some(made));
 }
 
-/// Takes the world apart.
+/// Removes and returns this thread's world.
 pub(crate) fn end() -> World {
-    WORLD.with_borrow_mut(Option::take).expect("a world")
+    WORLD.with_borrow_mut(Option::take).expect("the world is initialized")
 }
 
-/// Where a place is kept; 0, the world itself, is nowhere.
+/// Returns the index of a process in `processes`. Id 0, the simulator itself, maps to an index that is out of
+/// range.
 fn at(place: u64) -> usize {
     usize::try_from(place).unwrap_or(0).wrapping_sub(1)
 }
@@ -195,7 +198,7 @@ impl World {
         self.places.get_mut(at(place))
     }
 
-    /// Writes a line of the trace: part of its hash, printed when verbose.
+    /// Adds a line to the trace hash, and prints it in verbose mode.
     pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
         let line = line();
         for byte in line.bytes().chain(virtual_ns().to_be_bytes()) {
@@ -225,7 +228,7 @@ impl World {
         i64::try_from(self.local_ns(host) / 1_000_000).unwrap_or(0)
     }
 
-    /// Its wall clock, Unix milliseconds.
+    /// Returns a host's wall clock, in Unix milliseconds.
     pub(crate) fn unix_ms(&self, host: usize) -> i64 {
         1_800_000_000_000 + i64::try_from(virtual_ms()).unwrap_or(0) + self.clocks[host].wall_ms
     }
@@ -234,12 +237,12 @@ impl World {
         self.clocks[host].wall_ms = by_ms;
     }
 
-    /// Whether the wall clock of a host is far off.
+    /// Returns whether a host's wall clock is far off.
     pub(crate) fn wall_is_wrong(&self, host: usize) -> bool {
         self.clocks[host].wall_ms.abs() > 5_000
     }
 
-    /// Virtual nanoseconds until the host's clock shows this; 0 = it does.
+    /// Returns the virtual nanoseconds until a host's clock reaches `until`, or 0 if it already has.
     pub(crate) fn virtual_left(&self, host: usize, until: u64) -> u64 {
         let clock = &self.clocks[host];
         let left = until.saturating_sub(self.local_ns(host));
@@ -268,7 +271,7 @@ impl World {
         self.next
     }
 
-    /// A new process of a host.
+    /// Creates a process on a host and returns its id.
     pub(crate) fn process(&mut self, host: usize) -> u64 {
         self.places.push(Place { host, alive: true, paused: false, wakers: BTreeMap::new() });
         self.places.len() as u64
@@ -289,7 +292,7 @@ impl World {
         }
     }
 
-    /// Kills a process; wake what is returned.
+    /// Kills a process. The caller must wake the returned wakers.
     #[must_use]
     pub(crate) fn kill(&mut self, place: u64) -> Vec<Waker> {
         let Some(place) = self.place(place) else { return Vec::new() };
@@ -301,7 +304,7 @@ impl World {
         self.places.get(at(place)).is_some_and(|place| place.alive)
     }
 
-    /// Stops or continues all processes of a host; wake what is returned.
+    /// Pauses or resumes all processes of a host. The caller must wake the returned wakers.
     #[must_use]
     pub(crate) fn pause(&mut self, host: usize, paused: bool) -> Vec<Waker> {
         let mut wakers = Vec::new();
@@ -312,7 +315,7 @@ impl World {
         wakers
     }
 
-    /// The same for one process.
+    /// Pauses or resumes one process. The caller must wake the returned wakers.
     #[must_use]
     pub(crate) fn pause_place(&mut self, place: u64, paused: bool) -> Vec<Waker> {
         let Some(place) = self.place(place) else { return Vec::new() };
@@ -320,7 +323,7 @@ impl World {
         place.wakers.values().cloned().collect()
     }
 
-    /// Delay of a message in microseconds; `None` = it is lost.
+    /// Returns the delay of a message in microseconds, or `None` if the message is lost.
     pub(crate) fn send(&mut self, from: usize, to: usize) -> Option<u64> {
         if from == to {
             return Some(10);

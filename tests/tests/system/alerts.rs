@@ -1,5 +1,5 @@
-//! Somebody is told, once, and can say "mine": on a cluster of real processes, with a mail relay and a web service that
-//! keep what they get.
+//! Notifications and acknowledgements on a cluster of real processes, with an SMTP server and a webhook
+//! receiver that record their input.
 
 use crate::support::dev::Dev;
 use crate::support::recorder::{Manner, Recorder};
@@ -9,7 +9,7 @@ use std::time::Duration;
 const SOON: Duration = Duration::from_secs(30);
 const PROBLEMS: [&str; 2] = ["problem", "list"];
 
-/// A value of an agent, as its file brings it.
+/// Sends a report with one sample.
 fn send(dev: &Dev, agent: &str, module: &str, value: &str) {
     let limit = if module == "log" {
         "<str_critical>panic</str_critical>"
@@ -23,7 +23,7 @@ fn send(dev: &Dev, agent: &str, module: &str, value: &str) {
     send_file(dev, agent, &module);
 }
 
-/// The same value of so many modules.
+/// Sends a report with the same value for `modules` modules.
 fn send_all(dev: &Dev, agent: &str, modules: u32, value: &str) {
     let module = |number| {
         format!(
@@ -43,7 +43,8 @@ fn send_file(dev: &Dev, agent: &str, modules: &str) {
     dev.run(&["tentacle-client", "send", "--server", &server, &file.display().to_string()]);
 }
 
-/// Waits until all judges know of all changes of rules; `downtimes`: so many are planned then.
+/// Waits until all data servers have loaded all rule changes. Adds a downtime as a marker; `downtimes` is the
+/// expected number including it.
 fn judges_know(dev: &Dev, downtimes: usize) {
     dev.run(&["downtime", "add", "--agent", "nobody", "--for", "1h"]);
     let known = format!("downtimes={downtimes}");
@@ -53,13 +54,13 @@ fn judges_know(dev: &Dev, downtimes: usize) {
             .rfind(|line| line.contains("alert rules loaded"))
             .is_some_and(|line| line.ends_with(&known))
     };
-    dev.wait("the judges know the rules", SOON, || ["n1", "n2", "n3"].into_iter().all(knows));
+    dev.wait("the data servers have loaded the rules", SOON, || ["n1", "n2", "n3"].into_iter().all(knows));
 }
 
-/// A line of a mail's head.
+/// Returns the value of an email header.
 fn head(mail: &str, name: &str) -> String {
     let line = mail.lines().find_map(|line| line.strip_prefix(&format!("{name}: ")));
-    line.unwrap_or_else(|| panic!("no {name} in {mail}")).to_owned()
+    line.unwrap_or_else(|| panic!("no {name} header in {mail}")).to_owned()
 }
 
 #[test]
@@ -75,13 +76,13 @@ fn a_problem_is_mailed_once_acknowledged_and_its_end_is_mailed_too() {
     dev.run(&["alert", "setup", "--webhook", &format!("http://127.0.0.1:{}/told", web.port)]);
 
     dev.run(&["downtime", "add", "--agent", "db-3", "--for", "1h", "--reason", "new disks"]);
-    // Two values in a row, and nobody has to wait for others.
+    // Two consecutive samples, and no group wait.
     dev.run(&["alert", "rule", "set", "Critical", "--gather", "0"]);
     judges_know(&dev, 2);
     send(&dev, "db-2", "disk /", "95");
-    dev.until("it is critical", SOON, &PROBLEMS, |problems| problems[0]["status"] == "critical");
-    assert_eq!(dev.json(&PROBLEMS)[0]["told"], serde_json::json!([]), "once is not enough");
-    dev.until("both are told", SOON, &PROBLEMS, |problems| {
+    dev.until("the module is critical", SOON, &PROBLEMS, |problems| problems[0]["status"] == "critical");
+    assert_eq!(dev.json(&PROBLEMS)[0]["told"], serde_json::json!([]), "one sample must not trigger a notification");
+    dev.until("both channels are notified", SOON, &PROBLEMS, |problems| {
         send(&dev, "db-2", "disk /", "96");
         let told = problems[0]["told"].as_array();
         told.is_some_and(|told| told.len() == 2 && told.iter().all(|one| one["result"] == "sent"))
@@ -100,32 +101,32 @@ fn a_problem_is_mailed_once_acknowledged_and_its_end_is_mailed_too() {
         (&"96.00000".into(), &false.into())
     );
 
-    // Somebody has it.
+    // Acknowledge the problem.
     let id = problem["id"].to_string();
     dev.run(&["problem", "ack", &id, "--note", "replacing it"]);
     let owned = dev.json(&PROBLEMS)[0].clone();
     assert_eq!((&owned["acknowledged_by"].is_string(), &owned["note"]), (&true, &"replacing it".into()));
 
-    // It is over; the mail belongs to the same conversation.
+    // Resolve the problem. The email belongs to the same thread.
     send(&dev, "db-2", "disk /", "40");
-    dev.wait("its end is told", SOON, || relay.kept().len() == 3 && web.kept().len() == 2);
+    dev.wait("the recovery is notified", SOON, || relay.kept().len() == 3 && web.kept().len() == 2);
     let over = relay.kept().pop().unwrap();
     assert!(head(&over, "Subject").contains("normal: disk / on db-2"), "{over}");
     assert_eq!(head(&over, "References"), head(&fired, "References"));
     assert_eq!(dev.json(&PROBLEMS), serde_json::json!([]));
 
-    // What a value says stays text.
+    // A module value cannot inject headers or SMTP commands.
     send(&dev, "db-2", "log", "panic\r\nBcc: all@example.org\r\n\r\n.\r\nMAIL FROM:<x@example.org>");
     send(&dev, "db-2", "log", "panic\r\nBcc: all@example.org\r\n\r\n.\r\nQUIT");
-    dev.wait("it is told", SOON, || relay.kept().len() == 4);
+    dev.wait("the notification is sent", SOON, || relay.kept().len() == 4);
     let (top, _) =
         relay.kept()[3].split_once("\r\n\r\n").map(|(top, rest)| (top.to_owned(), rest.to_owned())).unwrap();
     assert!(!top.lines().any(|line| line.to_lowercase().starts_with("bcc")), "{top}");
 
-    // Held back, and told when the downtime is over.
+    // A problem is suppressed during a downtime and notified after it.
     send(&dev, "db-3", "disk /", "95");
     send(&dev, "db-3", "disk /", "96");
-    dev.until("it is held back", SOON, &PROBLEMS, |problems| {
+    dev.until("the problem is suppressed", SOON, &PROBLEMS, |problems| {
         problems
             .as_array()
             .unwrap()
@@ -133,31 +134,31 @@ fn a_problem_is_mailed_once_acknowledged_and_its_end_is_mailed_too() {
             .any(|one| one["agent"] == "db-3" && one["held_back_by"] == "new disks")
     });
     let events = ["event", "list", "--agent", "db-3"];
-    dev.until("an event says so", SOON, &events, |events| events[0]["type"] == "alert_held");
+    dev.until("an event records the suppression", SOON, &events, |events| events[0]["type"] == "alert_held");
     assert_eq!(relay.kept().len(), 4);
     dev.run(&["downtime", "end", "1"]);
-    dev.wait("it is told now", SOON, || {
+    dev.wait("the notification is sent after the downtime", SOON, || {
         send(&dev, "db-3", "disk /", "97");
         relay.kept().len() == 5
     });
 
-    // A dead switch with 200 modules behind it is one message.
+    // A failed switch with 200 modules causes a single notification.
     dev.run(&["alert", "rule", "set", "Critical", "--gather", "10s", "--tell", "Mail"]);
     judges_know(&dev, 2);
     for value in ["95", "96"] {
         send_all(&dev, "switch-1", 200, value);
     }
-    dev.wait("it is told", SOON, || relay.kept().len() == 6);
+    dev.wait("the grouped notification is sent", SOON, || relay.kept().len() == 6);
     let told = relay.kept().pop().unwrap();
     assert!(head(&told, "Subject").starts_with("200 critical: port "), "{told}");
-    dev.until("all of them have gone", SOON, &["alert", "messages", "--limit", "300"], |messages| {
+    dev.until("all 200 notifications are marked as sent", SOON, &["alert", "messages", "--limit", "300"], |messages| {
         let of_switch = |one: &&Value| one["agent"] == "switch-1" && one["state"] == "sent";
         messages.as_array().is_some_and(|all| all.iter().filter(of_switch).count() == 200)
     });
     assert_eq!(relay.kept().len(), 6);
 }
 
-/// The messages of an agent, as `elpis alert messages` has them.
+/// Returns an agent's notifications, as listed by `elpis alert notification list`.
 fn messages(dev: &Dev, agent: &str) -> Vec<Value> {
     let all = dev.json(&["alert", "messages"]);
     all.as_array().unwrap().iter().filter(|one| one["agent"] == agent).cloned().collect()
@@ -168,7 +169,8 @@ fn what_a_relay_does_wrong_loses_nothing_and_is_said() {
     let dev = Dev::up(&[]);
     let relay = Recorder::mail(Manner::Mute);
     let web = Recorder::web();
-    // The first relay is nobody; the second one takes a mail and breaks off.
+    // The first SMTP server is unreachable. The second accepts an email and disconnects without confirming
+    // it.
     let relays = format!("smtp://127.0.0.1:1, smtp://127.0.0.1:{}", relay.port);
     dev.run(&["alert", "setup", "--mail", "gone@example.org, kim@example.org", "--relay", &relays]);
     dev.run(&["alert", "way", "set", "Chat", "--to", &format!("http://127.0.0.1:{}/told", web.port)]);
@@ -185,29 +187,30 @@ fn what_a_relay_does_wrong_loses_nothing_and_is_said() {
         "--tell",
         "Mail, Nobody",
     ]);
-    // By the rule as it was made first, its message would wait for others.
+    // Under the original rule, the notification would be delayed by the group wait.
     judges_know(&dev, 1);
-    dev.until("its message has no answer", SOON, &["alert", "messages"], |_| {
+    dev.until("a delivery attempt is unconfirmed", SOON, &["alert", "messages"], |_| {
         send(&dev, "db-1", "disk /", "95");
         messages(&dev, "db-1").iter().any(|one| one["way"] == "Mail" && one["tries"].as_u64() > Some(0))
     });
     relay.behave(Manner::Picky);
-    dev.wait("all is settled", SOON, || {
+    dev.wait("all notifications are sent or failed", SOON, || {
         let all = messages(&dev, "db-1");
         all.len() == 3 && all.iter().all(|one| one["state"] == "sent" || one["state"] == "failed")
     });
     let by = |way: &str| messages(&dev, "db-1").into_iter().find(|one| one["way"] == way).unwrap();
-    // One address that is refused keeps nobody else from being told.
+    // One rejected recipient does not prevent delivery to the others.
     let mail = by("Mail");
     assert!(mail["state"] == "sent" && mail["possible_repeat"] == true, "{mail}");
     assert!(mail["result"].as_str().unwrap().contains("refused gone@example.org: "), "{mail}");
     assert!(head(&relay.kept().pop().unwrap(), "Subject").starts_with("[possible repeat]"));
-    // What nobody takes goes by the second way, and is a problem of its own.
+    // A notification that all recipients reject goes to the fallback channel, and is a problem of its own.
     assert_eq!((&by("Nobody")["state"], &by("Chat")["state"]), (&"failed".into(), &"sent".into()));
     assert!(web.kept()[0].contains("db-1"));
 }
 
-/// A command that keeps what it is given: a line for each run.
+/// Installs a command that appends its arguments and input to a file, one line per run. Returns the path of
+/// that file.
 fn keeps_what_it_is_given(dev: &Dev, name: &str) -> std::path::PathBuf {
     use std::os::unix::fs::PermissionsExt;
     let (folder, kept) = (dev.dir().join("commands"), dev.dir().join(format!("{name}.kept")));
@@ -243,8 +246,8 @@ fn a_command_is_run_for_each_problem_and_its_end() {
     let kept = keeps_what_it_is_given(&dev, "page");
     std::fs::write(dev.dir().join("commands/draft"), "not executable").unwrap();
     assert_eq!(listed(), ["draft unusable []", "page ready [Pager]"]);
-    // The test message is tried again.
-    dev.wait("it is run", SOON, || kept.exists());
+    // The test notification is retried.
+    dev.wait("the command has run", SOON, || kept.exists());
     dev.run(&[
         "alert",
         "rule",
@@ -267,12 +270,12 @@ fn a_command_is_run_for_each_problem_and_its_end() {
             .map(str::to_owned)
             .collect()
     };
-    dev.wait("it is run for the problem", SOON, || {
+    dev.wait("the command has run for the problem", SOON, || {
         send(&dev, "db-2", "--all; $(id)", "95");
         !runs().is_empty()
     });
     send(&dev, "db-2", "--all; $(id)", "-5");
-    dev.wait("and for its end", SOON, || runs().len() == 2);
+    dev.wait("the command has run for the recovery", SOON, || runs().len() == 2);
     for (run, begin, state) in
         [(0, "--for|db-2| --all; $(id)|95||", "critical"), (1, "--for|db-2| --all; $(id)| -5||", "normal")]
     {
@@ -285,7 +288,7 @@ fn a_command_is_run_for_each_problem_and_its_end() {
         );
     }
 
-    // A text message is short, and leaves by a command as well.
+    // An SMS is short, and is also sent through a command.
     dev.run(&["alert", "way", "set", "Phone", "--to", "sms: +49 170 1234567 via page"]);
     dev.run(&["alert", "test", "Phone"]);
     let text = "test: Messages arrive, This is a test: alerts go this way.";

@@ -1,9 +1,9 @@
-//! The direction of dependencies: the test reads every manifest and fails when an arrow turns.
+//! Reads every manifest and fails if a crate has a dependency that it is not allowed to have.
 
 use crate::support::root;
 use std::collections::BTreeMap;
 
-/// Crate, and which crates of ours it may use.
+/// Each crate, and the workspace crates that it may depend on.
 const ARROWS: &[(&str, &[&str])] = &[
     ("elpis-node-api", &[]),
     ("elpis-regex", &[]),
@@ -84,7 +84,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("elpis-system-tests", &["elpis-node-api", "elpis-monitor"]),
 ];
 
-/// Libraries, and the crates that alone may name them in their dependencies.
+/// External libraries, and the only crates that may depend on them.
 const HOMES: &[(&str, &[&str])] = &[
     ("openraft", &["elpis-cluster", "elpis-sim"]),
     ("rtnetlink", &["elpis-vip"]),
@@ -112,14 +112,14 @@ fn no_arrow_turns() {
     for path in manifests {
         let manifest: toml::Table = std::fs::read_to_string(&path).unwrap().parse().unwrap();
         let name = manifest["package"]["name"].as_str().unwrap().to_owned();
-        let may = allowed.get(name.as_str()).unwrap_or_else(|| panic!("{name} has no row in ARROWS"));
+        let may = allowed.get(name.as_str()).unwrap_or_else(|| panic!("{name} has no entry in ALLOWED_DEPENDENCIES"));
         let uses = manifest.get("dependencies").and_then(|d| d.as_table()).cloned().unwrap_or_default();
         for dependency in uses.keys() {
             if dependency.starts_with("elpis") {
-                assert!(may.contains(&dependency.as_str()), "{name} may not use {dependency}");
+                assert!(may.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
             }
             if let Some((_, homes)) = HOMES.iter().find(|(library, _)| library == dependency) {
-                assert!(homes.contains(&name.as_str()), "only {homes:?} may name {dependency}");
+                assert!(homes.contains(&name.as_str()), "only {homes:?} may depend on {dependency}");
             }
         }
     }

@@ -1,6 +1,7 @@
-//! The image boots in an emulated machine and works: its screen says so, agents' files come in, checks run.
+//! Boots the image in an emulated machine and checks that it works: the screen reports success, agent reports
+//! are accepted and checks run.
 //!
-//! `make iso-test` builds the image that is booted. No KVM is used: a boot takes a minute on two processors.
+//! `make iso-test` builds the image. KVM is not used, so a boot takes about a minute on two processors.
 
 use crate::support::{Turn, debian as packages, dev, turn};
 
@@ -28,14 +29,14 @@ use ssh::Key;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// From power-on to work. Five times the bar of 60 s.
+/// Timeout from power-on until the machine works: five times the target of 60 s.
 const BOOT: Duration = Duration::from_secs(300);
 const SOON: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_machine_works_after_its_first_boot() {
     let Some(_machine) = machine() else { return };
-    // Where the firmware starts what is signed alone, nobody can type options.
+    // With Secure Boot, kernel options cannot be entered, so the settings come from a USB drive.
     let logs = LogServer::start("first");
     let key = Key::new();
     let answers = format!(
@@ -46,14 +47,14 @@ fn a_machine_works_after_its_first_boot() {
     let stick = Disk::stick(&answers);
     let guest = Guest::with_stick(Firmware::Secure { ours: true }, &stick, &logs);
     let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    said(&guest, "UEFI with Secure Boot, from the medium", took);
-    // Its last lines: it is drawn from the top.
+    said(&guest, "UEFI with Secure Boot, from the install media", took);
+    // Wait for the last lines, because the screen is drawn from the top.
     guest.until_screen("a restart loses it", SOON);
     let screen = guest.screen();
     assert_eq!(screen.matches("Problem").count(), 1, "{screen}");
     assert!(screen.contains("elpis.txt, line 3: elpis.colour: not known"), "{screen}");
     assert!(screen.contains("north"), "{screen}");
-    // The page's own way in, over TLS with the machine's own certificate.
+    // Sign in through the console, over TLS with the machine's own certificate.
     let api = Api::first(&guest, &guest);
     let print = api.certificate();
     assert!(
@@ -67,14 +68,14 @@ fn a_machine_works_after_its_first_boot() {
         .find(|text| text.contains(" chosen: "))
         .and_then(|text| text.split('<').next());
     println!("profile {}", why.unwrap_or("not chosen"));
-    // An emulated processor is slow, however little it has to do.
+    // An emulated processor is slow even when idle.
     assert_eq!(profile(&guest), "metro", "{page}");
     send(&guest, "0.25");
     api.post("/api/v1/checks", &json!({ "check": "ping 127.0.0.1", "name": "loopback", "interval_s": 5 }));
-    guest.until("the agent's value and the check's result", SOON, || {
+    guest.until("the agent's sample and the check's result are stored", SOON, || {
         api.has("load", "0.25") && api.has("loopback", "1")
     });
-    guest.until("the journal at the log server", SOON, || {
+    guest.until("the journal reaches the log server", SOON, || {
         let records = logs.records();
         [" kernel - - - ", " north elpis-node ", " north elpis-data-server "]
             .iter()
@@ -84,15 +85,16 @@ fn a_machine_works_after_its_first_boot() {
     log_in(&guest, &api, &logs);
     by_ssh(&guest, &key, &logs);
     guest.press("l", "");
-    // A line of the journal, of whatever it is, or that there is none.
-    guest.until("what went wrong lately", SOON, || {
+    // Expect any journal line, or the message that there is none.
+    guest.until("recent errors are shown", SOON, || {
         ["kernel: ", "systemd[", "elpis[", "Nothing went wrong"]
             .iter()
             .any(|text| guest.screen().contains(text))
     });
 }
 
-/// What was logged before is gone: a journal that is there is sent to the log server from its beginning.
+/// A factory reset must erase the journal. An existing journal is forwarded from its beginning, so leftovers
+/// would show up at the log server.
 #[test]
 #[ignore = "3 minutes of emulation: make test-iso"]
 fn a_factory_reset_leaves_no_journal() {
@@ -102,24 +104,25 @@ fn a_factory_reset_leaves_no_journal() {
     let guest = Guest::with_stick(Firmware::Bios, &stick, &logs);
     guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
     let said = |text: &str| logs.records().matches(text).count();
-    guest.until("its journal at the log server", SOON, || said("formed a cluster of one") == 1);
+    guest.until("the journal reaches the log server", SOON, || said("formed a cluster of one") == 1);
     assert_eq!(said("Linux version "), 1);
     guest.press("f", "> _");
     guest.press("north\r", "starts anew");
-    guest.until("the journal of its new first day", BOOT, || said("formed a cluster of one") == 2);
-    assert_eq!(said("Linux version "), 1, "it still has the journal of before");
+    guest.until("the journal after the reset reaches the log server", BOOT, || said("formed a cluster of one") == 2);
+    assert_eq!(said("Linux version "), 1, "the journal from before the reset still exists");
 }
 
-/// Messages leave the sandbox of the service that sends them.
+/// Checks that notifications can leave the sandbox of the service that sends them.
 fn tells(guest: &Guest, api: &Api<'_>) {
     let setup = json!({ "webhook": "syslog://127.0.0.1:514" });
-    assert!(api.post("/api/v1/alerts/setup", &setup)["ways"].is_array(), "no way was made");
+    assert!(api.post("/api/v1/alerts/setup", &setup)["ways"].is_array(), "no channel was created");
     api.post("/api/v1/alerts/test", &json!({}));
     let messages = || api.get("/api/v1/alerts/messages");
-    guest.until("a message that was sent", SOON, || messages()[0]["state"] == "sent");
+    guest.until("a notification is sent", SOON, || messages()[0]["state"] == "sent");
 }
 
-/// A shell for an emergency: with a code that the console gave, once, and with all that is typed in the journal.
+/// Checks the emergency shell: it needs a single-use code from the console, and all input is logged to the
+/// journal.
 fn log_in(guest: &Guest, api: &Api<'_>, logs: &LogServer) {
     guest.press("b1234\r", "there is no code for this machine");
     let made = api.post("/api/v1/emergency-login", &json!({}));
@@ -127,23 +130,23 @@ fn log_in(guest: &Guest, api: &Api<'_>, logs: &LogServer) {
     guest.press(&format!("b{code}\r"), "A shell as root, for a quarter of an hour;");
     guest.press("echo $((6 * 7)) $(id -u) $(hostname)\r", "42 0 north");
     guest.press("exit\r", "Working, can lose 0 nodes");
-    assert!(api.get("/api/v1/emergency-login")["made"].is_null(), "it is good once");
-    guest.until("what was typed at the log server", SOON, || logs.records().contains("echo $((6 * 7))"));
+    assert!(api.get("/api/v1/emergency-login")["made"].is_null(), "the code must be single-use");
+    guest.until("the shell input reaches the log server", SOON, || logs.records().contains("echo $((6 * 7))"));
 }
 
-/// As root, with the key that was given, until that is taken back.
+/// Checks SSH access as root with the configured key, and that it ends when the key is revoked.
 fn by_ssh(guest: &Guest, key: &Key, logs: &LogServer) {
     let found = key.run(guest, "id -u && elpis appliance audit").unwrap();
     assert!(found.starts_with("0\n") && !found.contains("FAIL"), "{found}");
     assert!(found.contains("pass  SSH lets in whose keys were given, and nobody else"), "{found}");
     pages(guest, key);
     backs_up(guest, key);
-    // Who is in the readers' group looks at everything, and changes nothing.
+    // Members of `elpis-readers` can view everything but change nothing.
     let reader = "setpriv --reuid=65534 --regid=65534 --groups=elpis-readers elpis";
     let seen =
         key.run(guest, &format!("{reader} agent list 2>&1; {reader} module run 1 2>&1; true")).unwrap();
     assert!(seen.contains("127.0.0.1") && seen.contains("change nothing; module run was not done"), "{seen}");
-    // It is drawn anew after a login.
+    // The screen is redrawn after a login.
     guest.until_screen(&format!("on for root, key {}", key.fingerprint()), SOON);
     let refused = Key::new().run(guest, "id").unwrap_err();
     assert!(refused.contains("Permission denied (publickey)"), "{refused}");
@@ -151,38 +154,40 @@ fn by_ssh(guest: &Guest, key: &Key, logs: &LogServer) {
     assert!(shown.contains("54 by ssh"), "{shown}");
     let version = key.copy(guest, "/usr/share/elpis/version");
     guest.until_screen(&format!("Elpis {}", version.trim()), SOON);
-    guest.until("who came and what was typed at the log server", SOON, || {
+    guest.until("the login and the shell input reach the log server", SOON, || {
         ["Accepted publickey for root from ", "echo $((6 * 9))"]
             .iter()
             .all(|text| logs.records().contains(text))
     });
-    // It ends this session too, perhaps before that can say so.
+    // This also ends the current session, possibly before the command can report success.
     let _ = key.run(guest, "elpis appliance ssh none");
-    guest.until("no SSH", SOON, || !guest.screen().contains("on for root, key"));
-    assert!(key.run(guest, "id").is_err(), "it goes on");
+    guest.until("SSH is disabled", SOON, || !guest.screen().contains("on for root, key"));
+    assert!(key.run(guest, "id").is_err(), "SSH still accepts the key");
 }
 
-/// A command of an alert, as the manual says: kept on the disk that otherwise runs nothing, and run in its sandbox.
+/// Installs an alert command as the manual describes, on the disk from which nothing else is executed, and
+/// runs it in its sandbox.
 fn pages(guest: &Guest, key: &Key) {
     let install = "printf '#!/bin/sh\\necho \"$(id -un) got $# of $1\"\\n' >/run/page-me && \
                    install -m 755 /run/page-me /etc/elpis/commands/ && \
                    elpis alert way set Pager --to 'command: page-me \"two words\"'";
     key.run(guest, install).unwrap();
-    // An emulated processor may need longer for its first start than is waited for one. Then it is tried again.
+    // On an emulated processor, the first start may exceed the startup timeout. The command is then retried.
     let test = "elpis alert test Pager --wait 300 2>&1; elpis alert messages --limit 1 --json";
-    guest.until("a command that has run", BOOT, || {
+    guest.until("the alert command has run", BOOT, || {
         let said = key.run(guest, test).unwrap_or_else(|error| error);
         said.contains("elpis-command got 1 of two words")
     });
 }
 
-/// Backups go to an SFTP server: the image has what that takes, and the service may run it. This server knows no such key.
+/// Checks that the image contains the tools for SFTP backups and that the service may run them. The server
+/// does not know the key, so the expected result is a rejection.
 fn backs_up(guest: &Guest, key: &Key) {
     let order = "ssh-keygen -q -t ed25519 -N '' -f /run/other && elpis settings set --sftp-key-file /run/other \
                  --backup-folder 'sftp://root@127.0.0.1/~/x' --sftp-host-key \"$(ssh-keyscan -t ed25519 127.0.0.1)\" && \
                  elpis job run backup";
     key.run(guest, order).unwrap();
-    guest.until("a server that refuses the key", BOOT, || {
+    guest.until("the SFTP server rejects the key", BOOT, || {
         key.run(guest, "elpis job list --json").is_ok_and(|said| said.contains("refuses the key"))
     });
     key.run(guest, "elpis settings set --backup-folder ''").unwrap();
@@ -206,7 +211,7 @@ fn a_root_that_somebody_changed_does_not_run() {
     guest.until_screen("Kernel panic", SOON);
 }
 
-/// By keys of its screen; then the power is cut while a file has just been accepted.
+/// Installs through the screen, then cuts the power right after a report has been accepted.
 #[test]
 #[ignore = "4 minutes of emulation: make test-iso"]
 fn a_machine_is_installed_on_a_disk_and_keeps_all_when_the_power_is_cut() {
@@ -229,41 +234,41 @@ fn a_machine_is_installed_on_a_disk_and_keeps_all_when_the_power_is_cut() {
     let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
     said(&guest, "BIOS, from the disk", took);
     let starts = || logs.records().matches("Linux version ").count();
-    guest.until("its journal at the log server", SOON, || starts() > 0);
+    guest.until("the journal reaches the log server", SOON, || starts() > 0);
     let screen = guest.screen();
     assert!(!screen.contains("in memory") && !screen.contains("Problem"), "{screen}");
     let api = Api::first(&guest, &guest);
     send(&guest, "0.25");
     api.post("/api/v1/checks", &json!({ "check": "ping 127.0.0.1", "name": "loopback", "interval_s": 5 }));
-    guest.until("the agent's value and the check's result", SOON, || {
+    guest.until("the agent's sample and the check's result are stored", SOON, || {
         api.has("load", "0.25") && api.has("loopback", "1")
     });
     let newest = api.ran("loopback");
-    // Accepted in the last moment.
+    // This report is accepted just before the power cut.
     send(&guest, "0.5");
     drop(guest);
 
-    // What the stick said is kept. DHCP gives another address now.
+    // The settings from the USB drive are persisted. DHCP assigns a different address this time.
     let before = starts();
     let guest = Guest::with_logs(Firmware::Uefi, &disk, None, &logs, 77);
     let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
     said(&guest, "UEFI, from the disk, after a power cut", took);
-    guest.until("the journal of this start, too", SOON, || starts() > before);
+    guest.until("the journal of this boot reaches the log server", SOON, || starts() > before);
     assert!(!guest.screen().contains("Problem"), "{}", guest.screen());
-    assert!(!guest.screen().contains("admin, password "), "it was changed: {}", guest.screen());
+    assert!(!guest.screen().contains("admin, password "), "the initial password is still shown after it was changed: {}", guest.screen());
     let api = Api::sign_in(&guest, CHOSEN);
-    guest.until("checks go on", SOON * 2, || api.ran("loopback") > newest);
-    guest.until("what was accepted before the power was cut", SOON * 2, || api.has("load", "0.5"));
-    guest.until("the node stands under its new address", SOON, || {
+    guest.until("checks resume", SOON * 2, || api.ran("loopback") > newest);
+    guest.until("the report accepted before the power cut is stored", SOON * 2, || api.has("load", "0.5"));
+    guest.until("the node has its new address", SOON, || {
         guest.screen().contains("https://10.0.2.77/") && guest.screen().contains("10.0.2.77:7946")
     });
-    // Two minutes after power-on.
+    // The audit runs two minutes after power-on.
     guest.until_screen("Audit     15 checks passed", BOOT);
 }
 
-/// At any moment, also while it starts; files are sent all the time.
+/// Cuts the power at varying times, including during boot, while reports are being sent.
 #[test]
-#[ignore = "2 minutes of emulation a cut: make test-iso"]
+#[ignore = "2 minutes of emulation per cut: make test-iso"]
 fn the_power_is_cut_again_and_again() {
     let Some(_machine) = machine() else { return };
     let cuts: u32 = std::env::var("ELPIS_POWER_CUTS").map_or(5, |text| text.parse().unwrap());
@@ -276,12 +281,12 @@ fn the_power_is_cut_again_and_again() {
     let mut accepted = 0;
     for cut in 0..cuts {
         let firmware = if cut % 2 == 0 { Firmware::Uefi } else { Firmware::Bios };
-        // Where it falls is told by the run: 1, 4, 7 … while it starts.
+        // The timing depends on the number of the cut. Cuts 1, 4, 7 … happen during boot.
         if cut % 3 == 1 {
             let guest = Guest::from_disk(firmware, &disk);
             std::thread::sleep(Duration::from_secs(u64::from(15 + cut * 7 % 30)));
             println!(
-                "cut {cut}, while it starts: {}",
+                "cut {cut}, during boot: {}",
                 guest.screen().lines().nth(2).unwrap_or_default().trim()
             );
             continue;
@@ -289,23 +294,23 @@ fn the_power_is_cut_again_and_again() {
         let guest = Guest::from_disk(firmware, &disk);
         let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
         let api = Api::sign_in(&guest, CHOSEN);
-        guest.until("what was accepted before the cut", SOON, || api.has_counted("load", accepted));
+        guest.until("the reports accepted before the cut are stored", SOON, || api.has_counted("load", accepted));
         let begin = Instant::now();
         let until = Duration::from_secs(u64::from(3 + cut * 5 % 17));
         while begin.elapsed() < until {
             send(&guest, &format!("{}", accepted + 1));
             accepted += 1;
         }
-        println!("cut {cut}: {} files accepted; {:.0} s from power-on to work", accepted, took.as_secs_f64());
+        println!("cut {cut}: {} reports accepted; {:.0} s from power-on until working", accepted, took.as_secs_f64());
     }
     let guest = Guest::from_disk(Firmware::Bios, &disk);
     guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
     let api = Api::sign_in(&guest, CHOSEN);
-    guest.until("what was accepted before the last cut", SOON, || api.has_counted("load", accepted));
-    assert!(accepted > 0, "nothing was accepted: this shows nothing");
+    guest.until("the reports accepted before the last cut are stored", SOON, || api.has_counted("load", accepted));
+    assert!(accepted > 0, "no report was accepted, so the test proves nothing");
 }
 
-/// The right to start a machine; `None` where none can be.
+/// Acquires the lock for starting emulated machines. Returns `None` if boot tests are disabled.
 fn machine() -> Option<Turn> {
     if let Ok(why) = std::env::var("ELPIS_NO_BOOT") {
         println!("skipped: {why}");
@@ -316,18 +321,18 @@ fn machine() -> Option<Turn> {
 
 fn said(guest: &Guest, what: &str, took: Duration) {
     println!(
-        "{what}: {:.0} s from power-on to work, {:.0} s of processor",
+        "{what}: {:.0} s from power-on until working, {:.0} s of CPU time",
         took.as_secs_f64(),
         guest.cpu_s()
     );
 }
 
-/// Sends an agent's file with this load, until it is accepted.
+/// Sends an agent report with this load value, retrying until it is accepted.
 fn send(guest: &Guest, load: &str) {
     let file = guest.folder().join("probe.0001.data");
     std::fs::write(&file, AGENT.replace("LOAD", load)).unwrap();
     let server = format!("127.0.0.1:{}", guest.tentacle);
-    guest.until("a file that is accepted", SOON, || {
+    guest.until("the report is accepted", SOON, || {
         let sent = Command::new(dev::program())
             .args(["tentacle-client", "send", "--tls", "--server", &server, &file.display().to_string()])
             .output()
@@ -336,7 +341,7 @@ fn send(guest: &Guest, load: &str) {
     });
 }
 
-/// The timing profile that the screen shows.
+/// Returns the timing profile shown on the screen.
 fn profile(guest: &Guest) -> String {
     let profile = guest.until_word(", profile ", SOON);
     assert!(["lan", "safe", "metro"].contains(&profile.as_str()), "{profile}");

@@ -1,5 +1,5 @@
-//! A person with a real browser in front of a real cluster: signs in on one node, sees values follow, opens the cluster
-//! page of another node, and watches there how the first node is killed and its work moves. Screenshots are kept.
+//! Drives a real browser against a real cluster: signs in on one node, watches values update, opens another
+//! node's cluster page, and watches the failover there when the first node is killed. Screenshots are saved.
 
 use crate::support::dev;
 use crate::support::driver;
@@ -11,12 +11,12 @@ use std::time::Duration;
 
 const CHECKS: u8 = 40;
 const SOON: Duration = Duration::from_secs(30);
-/// A page that was loaded again has forgotten it.
+/// Sets a marker that a page reload would clear.
 const MARK: &str = "window.elpisTest = 1";
 const STILL: &str = "return window.elpisTest === 1";
 const VALUES: &str = "return [...document.querySelectorAll('td.value')].map((cell) => cell.title).join('|')";
 
-/// What the row of a node on the cluster page says: state, and shards as its last number but one.
+/// Returns the CSS selector of a node's row on the cluster page, which shows its state and shard count.
 fn row(name: &str) -> String {
     format!("tr[data-node={name}]")
 }
@@ -28,7 +28,7 @@ fn shards(name: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_watches_a_real_node_die() {
     let Some(driver) = Driver::start("cluster").await else {
-        // Past the test harness, which keeps what a passing test prints.
+        // Write directly to stderr, because the test harness captures the output of passing tests.
         let _ = writeln!(
             std::io::stderr(),
             "SKIPPED: chromium or chromedriver is not installed; `make setup` installs them"
@@ -44,9 +44,9 @@ async fn a_person_watches_a_real_node_die() {
         dev.run(&["check", "add", &format!("tcp 127.1.0.{number}:{port}"), "--interval", "2"]);
     }
     let ledger = ["ledger", "check", "--to", "0s"];
-    dev.until("every check ran", SOON, &ledger, |l| l["recorded"].as_u64() >= Some(u64::from(CHECKS)));
+    dev.until("every check has run", SOON, &ledger, |l| l["recorded"].as_u64() >= Some(u64::from(CHECKS)));
 
-    // The first node: signing in, this machine's own figures, which follow without a reload.
+    // On the first node: sign in, and watch this machine's metrics update without a reload.
     let (first, second) = (console(1), console(2));
     driver.go(&format!("{first}/agents")).await;
     driver.wait_text("Sign in to this cluster").await;
@@ -60,11 +60,12 @@ async fn a_person_watches_a_real_node_die() {
     driver.run(MARK).await;
     let before = driver.run(VALUES).await;
     assert!(before.as_str().is_some_and(|values| values.contains('|')), "{before}");
-    driver.until("a value follows", SOON, VALUES, |now| *now != before).await;
-    assert_eq!(driver.run(STILL).await, true, "the page was loaded again");
+    driver.until("a value is updated", SOON, VALUES, |now| *now != before).await;
+    assert_eq!(driver.run(STILL).await, true, "the page was reloaded");
     driver.screenshot("3-agent-live").await;
 
-    // The second node's cluster page, with the session of the first: three nodes share the work.
+    // The second node's cluster page accepts the first node's session and shows that three nodes share the
+    // work.
     driver.go(&format!("{second}/cluster")).await;
     driver.wait_text("gives out leases").await;
     driver.wait_in("#live-state", "Live").await;
@@ -74,9 +75,9 @@ async fn a_person_watches_a_real_node_die() {
     }
     driver.screenshot("4-cluster").await;
 
-    // The first node dies, the one that was signed in on. The page says so by itself.
+    // Kill the node that was used for signing in. The page updates automatically.
     dev.run(&["dev", "kill", "n1"]);
-    driver.until("its work moves", SOON, &shards("n1"), |n| n.as_u64() == Some(0)).await;
+    driver.until("the shards of n1 are reassigned", SOON, &shards("n1"), |n| n.as_u64() == Some(0)).await;
     driver.screenshot("5-killed").await;
     driver.wait_in(&row("n1"), "down").await;
     driver.wait_in("ol.timeline li[data-lost=n1]", "first result").await;
@@ -86,16 +87,16 @@ async fn a_person_watches_a_real_node_die() {
     let course =
         "return document.querySelector('ol.timeline li[data-lost=n1] svg').getAttribute('aria-label')";
     let course: Value = driver.run(course).await;
-    let _ = writeln!(std::io::stderr(), "the page of n2 tells of n1: {course}");
+    let _ = writeln!(std::io::stderr(), "failover timeline of n1 as shown by n2: {course}");
     driver.screenshot("6-failover").await;
 
-    // It comes back and gets work again, before the same eyes.
+    // The node returns and gets shards again, still without a reload.
     dev.run(&["dev", "start", "n1"]);
     driver.wait_in(&row("n1"), "all 6 up").await;
-    driver.until("it works again", SOON, &shards("n1"), |n| n.as_u64() > Some(0)).await;
+    driver.until("n1 owns shards again", SOON, &shards("n1"), |n| n.as_u64() > Some(0)).await;
     driver.screenshot("7-back").await;
-    assert_eq!(driver.run(STILL).await, true, "the page was loaded again");
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser complains (content security?)");
+    assert_eq!(driver.run(STILL).await, true, "the page was reloaded");
+    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (Content Security Policy?)");
 
     let status = dev.json(&["cluster", "status"]);
     assert!(all_owned(&status) && node(&status, "n1")["state"] == "up", "{status}");

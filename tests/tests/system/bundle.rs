@@ -1,5 +1,5 @@
-//! A support bundle of a real cluster has what it promises, and no secret: every byte of it is searched for every
-//! password, key, token and join word of the cluster, in all forms in which they lie around.
+//! The support bundle of a real cluster has the promised contents and no secrets. All its bytes are searched
+//! for every password, key, token and join code of the cluster, in every encoding in which they occur.
 
 use crate::support::dev;
 use crate::support::web;
@@ -15,8 +15,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 const COMMUNITY: &str = "c0mmunity-0f-a-switch";
 
-/// The password that only the cluster and this server know: as that server, whose place a process takes that does nothing.
-/// It falls silent, so the node agent kills it.
+/// Returns a service's database password, which only the cluster and that service know. An idle process
+/// registers in place of the service. It sends no heartbeats, so the node daemon kills it.
 async fn account(socket: &Path, role: Role) -> String {
     let mut stand_in = Command::new("sleep").arg("60").spawn().unwrap();
     let hello = Hello { version: VERSION, role, pid: stand_in.id(), incarnation: None };
@@ -28,7 +28,7 @@ async fn account(socket: &Path, role: Role) -> String {
     stream.write_all(ask.as_bytes()).await.unwrap();
     let mut lines = BufReader::new(stream).lines();
     let frame = loop {
-        let line = lines.next_line().await.unwrap().expect("the node agent tells it a map");
+        let line = lines.next_line().await.unwrap().expect("the node daemon sends a shard map");
         if line.starts_with('{') {
             break serde_json::from_str::<Frame>(&line).unwrap();
         }
@@ -38,21 +38,21 @@ async fn account(socket: &Path, role: Role) -> String {
     frame.map.unwrap().database.unwrap().password
 }
 
-/// Secrets by what they are.
+/// Secrets, by description.
 #[derive(Default)]
 struct Secrets(BTreeMap<String, Vec<u8>>);
 
 impl Secrets {
-    /// As it is, and as hexadecimal digits and numbers would show it in a debug line.
+    /// Adds a secret as raw bytes, and in the hexadecimal and decimal forms that a debug line would show.
     fn add(&mut self, what: &str, secret: &[u8]) {
-        assert!(secret.len() >= 6, "{what} is too short to be looked for");
+        assert!(secret.len() >= 6, "{what} is too short to search for");
         self.0.insert(what.to_owned(), secret.to_vec());
         self.0.insert(format!("{what} in hex"), hex(secret).into_bytes());
         let numbers: Vec<String> = secret.iter().take(16).map(u8::to_string).collect();
         self.0.insert(format!("{what} as numbers"), numbers.join(", ").into_bytes());
     }
 
-    /// Passwords, tokens and keys that lie in the folder.
+    /// Adds the passwords, tokens and keys stored under a directory.
     fn of_folder(&mut self, folder: &Path) {
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
@@ -69,7 +69,8 @@ impl Secrets {
                     self.add(&format!("{what}, line {number}"), line.as_bytes());
                 }
                 let der = base64(&lines.concat());
-                // A private scalar stands near the begin of PKCS #8 for P-256; any part of it is too much.
+                // In PKCS #8 for P-256, the private scalar is near the start. Leaking any part of it is a
+                // failure.
                 for (number, part) in der.chunks_exact(16).enumerate().skip(2) {
                     self.add(&format!("{what}, DER part {number}"), part);
                 }
@@ -78,7 +79,7 @@ impl Secrets {
         }
     }
 
-    /// Those that are in these bytes.
+    /// Returns the descriptions of the secrets that occur in these bytes.
     fn found(&self, bytes: &[u8]) -> Vec<&str> {
         let within = |secret: &[u8]| bytes.windows(secret.len()).any(|part| part == secret);
         self.0.iter().filter(|(_, secret)| within(secret)).map(|(what, _)| what.as_str()).collect()
@@ -99,7 +100,7 @@ fn base64(text: &str) -> Vec<u8> {
     digits.chunks(4).flat_map(whole).collect()
 }
 
-/// Every file under a folder: path from there, content.
+/// Collects every file under a directory, by relative path.
 fn files(folder: &Path, top: &Path, into: &mut BTreeMap<String, Vec<u8>>) {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -118,7 +119,7 @@ async fn a_bundle_tells_all_but_secrets() {
     let certificate = dev.dir().join("n1/console.crt");
     let session = web::sign_in(&dev.env("ELPIS_CONSOLE_1"), &certificate, &password).await;
     let offer = dev.json(&["cluster", "add-node"]);
-    // All that the logs can be made to say.
+    // Make the logs as verbose as possible.
     for name in ["n1", "n2", "n3"] {
         dev.run(&["node", "log-level", name, "trace"]);
     }
@@ -129,7 +130,7 @@ async fn a_bundle_tells_all_but_secrets() {
         l["recorded"].as_u64() >= Some(4)
     });
     dev.run(&["dev", "kill", "n3"]);
-    // A program with a fault: what must never be in a log is in one.
+    // Simulate a bug that writes secrets to a log.
     let slip = format!("{} and {}\n{}", dev.read("db.password").trim(), password, dev.read("n3/node.key"));
     std::fs::write(dev.dir().join("n3/log/slip.log"), slip).unwrap();
 
@@ -146,7 +147,7 @@ async fn a_bundle_tells_all_but_secrets() {
     let mut found = BTreeMap::new();
     files(&top, &top, &mut found);
 
-    // It holds what it says, and says what is missing.
+    // The bundle contains the files that it lists, and names those that are missing.
     let said: Vec<&str> =
         answer["files"].as_array().unwrap().iter().filter_map(|file| file["name"].as_str()).collect();
     assert_eq!(said.len(), found.len(), "{answer}");
@@ -189,11 +190,11 @@ async fn a_bundle_tells_all_but_secrets() {
     assert!(missing.contains("nodes/n3/status.json"), "{missing}");
     assert!(String::from_utf8_lossy(&found["README.txt"]).contains("nodes/n3/status.json"));
 
-    // No secret is in it.
+    // The bundle contains no secrets.
     let mut secrets = Secrets::default();
     secrets.of_folder(dev.dir());
     secrets.add("session", session.as_bytes());
-    secrets.add("join words", offer["words"].as_str().unwrap().as_bytes());
+    secrets.add("join code", offer["words"].as_str().unwrap().as_bytes());
     secrets.add("community", COMMUNITY.as_bytes());
     for name in ["n1", "n2"] {
         let socket = dev.dir().join(name).join("run/node.sock");
@@ -213,7 +214,7 @@ async fn a_bundle_tells_all_but_secrets() {
         "n2/console.key",
         "n1 data-server",
     ] {
-        assert!(secrets.0.keys().any(|key| key.contains(what)), "{what} is not among what is looked for");
+        assert!(secrets.0.keys().any(|key| key.contains(what)), "{what} is not among the secrets searched for");
     }
     let leaks: Vec<_> = found
         .iter()
@@ -222,6 +223,6 @@ async fn a_bundle_tells_all_but_secrets() {
         })
         .collect();
     assert!(leaks.is_empty(), "{leaks:#?}");
-    // The search finds what is there.
+    // Verify that the search can find a secret.
     assert_eq!(secrets.found(format!("x{password}y").as_bytes()).len(), 1);
 }

@@ -1,5 +1,5 @@
-//! The nodes run the database: every fault once, on a cluster of three under writers and checks, and one, two, three
-//! nodes. `make faults-db` does the same many times and measures.
+//! Tests of the managed database: every fault once on a three-node cluster with writers and checks running,
+//! and clusters of other sizes. `make faults-db` repeats the faults many times and measures them.
 
 use crate::support::{dev, turn, writers};
 
@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 use world::{HEALED, World};
 use writers::well;
 
-/// Five times the bar of a lost host.
+/// Maximum write outage, in milliseconds: five times the target for a host failure.
 const WRITTEN_MS: u128 = 17_500;
 
-/// One of each kind: a node is lost with the primary, and a copy that went astray comes back.
+/// One fault of each type: the primary's node fails, and a diverged replica recovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_primary_and_an_astray_copy_lose_no_row() {
     survive(&[Fault::Host, Fault::Errant]).await;
@@ -34,7 +34,7 @@ async fn no_fault_loses_a_row() {
     survive(&Fault::all()).await;
 }
 
-/// One after the other, on a cluster of three.
+/// Injects the faults one after another into a three-node cluster.
 async fn survive(faults: &[Fault]) {
     let _machine = turn();
     let mut world = World::up(&dev::program(), 3, None).unwrap();
@@ -46,9 +46,9 @@ async fn survive(faults: &[Fault]) {
         match faults::run(&world, fault).await {
             Ok(seen) => {
                 let written = seen.written_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"));
-                println!("{:<14} written again {written:>9}, well {:>6} ms", fault.name(), seen.healed_ms);
+                println!("{:<14} writes resumed {written:>9}, healthy {:>6} ms", fault.name(), seen.healed_ms);
                 if seen.written_ms.is_some_and(|ms| ms > WRITTEN_MS) {
-                    wrong.push(format!("{fault:?}: written again after {written}"));
+                    wrong.push(format!("{fault:?}: writes resumed after {written}"));
                 }
             }
             Err(error) => {
@@ -67,8 +67,8 @@ async fn survive(faults: &[Fault]) {
     assert!(ledger["recorded"].as_u64() > Some(0), "{ledger}");
 }
 
-/// One node: nobody is waited for. Two: each commit is on both; when one dies the other goes on alone after a while.
-/// Three: as everywhere.
+/// With one node, commits wait for no replica. With two, every commit is on both, and if one dies the other
+/// continues alone after a delay. With three, the normal rules apply.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn one_two_and_three_nodes() {
@@ -82,9 +82,10 @@ async fn one_two_and_three_nodes() {
     let begin = Instant::now();
     world.signal("n1", "mariadbd", nix::sys::signal::Signal::SIGKILL).unwrap();
     let again = world.written_again(begin, Duration::from_secs(20)).await.unwrap();
-    println!("the only server killed: written again after {again:?}");
+    println!("only server killed: writes resumed after {again:?}");
 
-    // It hangs for so long that it is replaced, by itself: whoever joins gets a copy that names its position.
+    // The server hangs long enough to fail over to itself. A node that joins later gets a copy that includes
+    // its replication position.
     let epoch = status["database"]["epoch"].as_u64();
     world.signal("n1", "mariadbd", nix::sys::signal::Signal::SIGSTOP).unwrap();
     tokio::time::sleep(Duration::from_secs(4)).await;
@@ -92,7 +93,7 @@ async fn one_two_and_three_nodes() {
     let moved = |status: &serde_json::Value| {
         status["database"]["epoch"].as_u64() > epoch && status["database"]["failing_over"] == false
     };
-    world.until("it leads again, in a new epoch", HEALED, moved).await.unwrap();
+    world.until("it is the primary again, in a new epoch", HEALED, moved).await.unwrap();
     world.written_again(Instant::now(), HEALED).await.unwrap();
 
     world.run(&["dev", "up", "--detach", "--nodes", "2"]).unwrap();
@@ -102,56 +103,56 @@ async fn one_two_and_three_nodes() {
     let begin = Instant::now();
     world.run(&["dev", "kill", "n2"]).unwrap();
     let again = world.written_again(begin, Duration::from_secs(25)).await.unwrap();
-    println!("the other one of two killed: written again after {again:?}");
-    world.until("it goes on alone", HEALED, |status| status["database"]["mode"] == "single").await.unwrap();
+    println!("replica of a two-node cluster killed: writes resumed after {again:?}");
+    world.until("the primary continues alone", HEALED, |status| status["database"]["mode"] == "single").await.unwrap();
     let epoch = world.status().await.unwrap()["database"]["epoch"].clone();
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert_eq!(world.status().await.unwrap()["database"]["epoch"], epoch, "it is well, alone");
+    assert_eq!(world.status().await.unwrap()["database"]["epoch"], epoch, "a single healthy node must not fail over");
     world.run(&["dev", "start", "n2"]).unwrap();
-    world.until("it follows again", HEALED, |status| status["database"]["mode"] == "sync").await.unwrap();
+    world.until("the replica is replicating again", HEALED, |status| status["database"]["mode"] == "sync").await.unwrap();
 
     world.run(&["dev", "up", "--detach", "--nodes", "3"]).unwrap();
-    let status = world.until("three copies", HEALED, well).await.unwrap();
+    let status = world.until("one primary and two replicas", HEALED, well).await.unwrap();
     assert_eq!(status["can_lose"], 1, "{status}");
     let first = world.primary().await.unwrap();
     world.run(&["node", "drain", &first]).unwrap();
     let elsewhere = |status: &serde_json::Value| {
         status["database"]["primary"] != first.as_str() && status["database"]["failing_over"] == false
     };
-    world.until("a drained node leads the database no more", HEALED, elsewhere).await.unwrap();
+    world.until("the drained node is no longer the primary", HEALED, elsewhere).await.unwrap();
     world.run(&["node", "undrain", &first]).unwrap();
-    world.until("three copies again", HEALED, well).await.unwrap();
+    world.until("one primary and two replicas again", HEALED, well).await.unwrap();
     world.judge().await.unwrap();
 }
 
-/// Five: two of the four others acknowledge. Two nodes are lost one after the other, the primary's first.
+/// With five nodes, two of the four replicas are semi-synchronous. The primary's node fails twice in a row.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn five_nodes_lose_two() {
     let _machine = turn();
     let mut world = World::up(&dev::program(), 5, None).unwrap();
     world.write(5).await.unwrap();
-    world.until("five copies", HEALED, |status| well(status) && copies(status) == 5).await.unwrap();
+    world.until("five database servers", HEALED, |status| well(status) && copies(status) == 5).await.unwrap();
     let first = world.primary().await.unwrap();
     world.run(&["dev", "kill", &first]).unwrap();
     let begin = Instant::now();
     let again = world.written_again(begin, Duration::from_secs(25)).await.unwrap();
-    println!("the primary's node of five killed: written again after {again:?}");
-    world.until("well without it", HEALED, |status| well(status) && copies(status) == 4).await.unwrap();
+    println!("primary's node of five killed: writes resumed after {again:?}");
+    world.until("healthy with four servers", HEALED, |status| well(status) && copies(status) == 4).await.unwrap();
     let second = world.primary().await.unwrap();
     assert_ne!(second, first);
     world.run(&["dev", "kill", &second]).unwrap();
     let begin = Instant::now();
     let again = world.written_again(begin, Duration::from_secs(25)).await.unwrap();
-    println!("the next one's killed too: written again after {again:?}");
+    println!("next primary's node killed: writes resumed after {again:?}");
     for node in [&first, &second] {
         world.run(&["dev", "start", node]).unwrap();
     }
-    world.until("five copies again", HEALED * 2, |status| well(status) && copies(status) == 5).await.unwrap();
+    world.until("five database servers again", HEALED * 2, |status| well(status) && copies(status) == 5).await.unwrap();
     world.judge().await.unwrap();
 }
 
-/// Copies that lead or follow.
+/// Returns the number of running primaries and replicas.
 fn copies(status: &serde_json::Value) -> usize {
     let nodes = status["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let works = |node: &&serde_json::Value| {

@@ -1,4 +1,5 @@
-//! The Debian package, on a real Debian root: installed, its units checked, a node's start prepared, removed.
+//! Tests the Debian package in a real Debian root file system: installs it, verifies its units, prepares a
+//! node's start, and removes it.
 
 use crate::support::debian;
 use crate::support::dev;
@@ -9,11 +10,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// A Debian of its own, on a network of its own.
+/// An isolated Debian root file system with its own network.
 struct Debian(tempfile::TempDir);
 
 impl Debian {
-    /// Inside, after this script outside. Mounts, network and host name are its own and end with it.
+    /// Builds a command that runs `script` outside the chroot and then `args` inside it. Mounts, network and
+    /// host name are private and end with the command.
     fn after(&self, script: &str, words: &[&str]) -> Command {
         let mut command = Command::new("unshare");
         let script = format!("mount -t proc proc \"$0/proc\" && {script} exec chroot \"$0\" \"$@\"");
@@ -26,7 +28,7 @@ impl Debian {
         self.after("", words)
     }
 
-    /// With one network card, 10.77.0.1.
+    /// Runs `elpis appliance setup` with one network interface, 10.77.0.1.
     fn prepare(&self) -> (bool, String) {
         let card = "ip link add card type veth peer name wire && ip address add 10.77.0.1/24 dev card && \
                     ip link set card up && ip link set wire up && hostname North.example.org &&";
@@ -48,11 +50,11 @@ impl Debian {
 fn a_debian_machine_becomes_a_node() {
     let why = match base() {
         Some(_) if nix::unistd::geteuid().is_root() => "",
-        Some(_) => "a Debian root is unpacked by root alone",
+        Some(_) => "only root can unpack a Debian root file system",
         None => "no packages in target/iso; make iso-test fetches them",
     };
     let Some(base) = base().filter(|_| why.is_empty()) else {
-        // Not println: what a test that passes prints is not shown.
+        // Not println, because the output of a passing test is not shown.
         return writeln!(std::io::stderr(), "skipped: {why}").unwrap();
     };
     let folder = tempfile::tempdir().unwrap();
@@ -65,7 +67,7 @@ fn a_debian_machine_becomes_a_node() {
                 .env("ELPIS_VERSION", "0.1.0"),
         );
     }
-    assert!(std::fs::read(&package).unwrap() == std::fs::read(&again).unwrap(), "the same, bit for bit");
+    assert!(std::fs::read(&package).unwrap() == std::fs::read(&again).unwrap(), "the package must be reproducible");
 
     let debian = Debian(tempfile::tempdir().unwrap());
     well(Command::new("tar").arg("-C").arg(debian.0.path()).arg("-xf").arg(&base));
@@ -77,7 +79,7 @@ fn a_debian_machine_becomes_a_node() {
         assert!(users.lines().any(|line| line.starts_with(&format!("{user}:x:"))), "{users}");
     }
     let wanted = std::fs::read_dir(debian.path("etc/systemd/system/elpis.target.wants")).unwrap().count();
-    assert_eq!(wanted, 12, "units that start with the machine");
+    assert_eq!(wanted, 12, "units that start at boot");
     assert!(debian.path("etc/systemd/system/multi-user.target.wants/elpis.target").is_symlink());
     let answers = debian.path("etc/elpis/elpis.txt");
     assert_eq!(answers.metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -96,7 +98,8 @@ fn a_debian_machine_becomes_a_node() {
     {
         assert!(said.contains(why), "{why} in {said}");
     }
-    // Nobody chose the address: another one would be followed. Twice: the second time there is one of before.
+    // Without a configured address, the node follows address changes. This case runs twice, so that the
+    // second run finds a previous address.
     let follows =
         ("plain = 10.0.0.0/8\n", "ELPIS_FOLLOW=--follow-address\nELPIS_PLAIN=--plain-from 10.0.0.0/8\n");
     let chosen = ("address = 10.77.0.1/24\n", "ELPIS_FOLLOW=\nELPIS_PLAIN=\n");

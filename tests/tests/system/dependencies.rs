@@ -1,4 +1,5 @@
-//! What we ship of others: under licences that allow it, and the big ones once.
+//! Checks third-party dependencies: licences must be compatible, and large libraries must have only one
+//! version.
 
 use crate::support::root;
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ const ALLOWED: &[&str] = &[
     "LGPL-2.1-or-later WITH GCC-exception-2.0",
 ];
 
-/// Two versions of one of these would cost minutes of compiling and megabytes of binary.
+/// Libraries for which a second version would add minutes of compile time and megabytes to the binary.
 const ONCE: &[&str] = &[
     "aws-lc-sys",
     "axum",
@@ -52,7 +53,8 @@ fn packages() -> Vec<serde_json::Value> {
     metadata["packages"].as_array().unwrap().clone()
 }
 
-/// An SPDX expression: `AND` binds all, `OR` (or an old `/`) leaves the choice.
+/// Evaluates an SPDX expression: `AND` requires all operands to be allowed, and `OR` (or the legacy `/`)
+/// requires one.
 fn allowed(expression: &str) -> bool {
     let spaced = expression.replace('(', " ( ").replace(')', " ) ").replace('/', " OR ");
     let words: Vec<&str> = spaced.split_whitespace().collect();
@@ -111,7 +113,7 @@ fn every_licence_may_be_part_of_the_binary() {
         .filter(|package| !allowed(package["license"].as_str().unwrap_or_default()))
         .map(|package| format!("{} {}: {}", package["name"], package["version"], package["license"]))
         .collect();
-    assert!(bad.is_empty(), "not allowed, choose another library: {bad:#?}");
+    assert!(bad.is_empty(), "these licences are not allowed; choose other libraries: {bad:#?}");
 }
 
 #[test]
@@ -123,5 +125,5 @@ fn big_libraries_come_once() {
     }
     let twice: Vec<_> =
         ONCE.iter().filter(|name| versions.get(**name).is_some_and(|v| v.len() > 1)).collect();
-    assert!(twice.is_empty(), "{twice:?}: bring their users to one version (cargo tree -d)");
+    assert!(twice.is_empty(), "{twice:?} occur in several versions; align their dependents on one (cargo tree -d)");
 }

@@ -1,5 +1,6 @@
-//! Database accounts of a whole cluster: every server of every node is connected as itself, a new master makes them
-//! again and says what it lacks, a removed node's are gone, and the administration password is nowhere in the clear.
+//! Database accounts of a whole cluster: every service of every node connects with its own account, a new
+//! master recreates the accounts and reports missing privileges, a removed node's accounts are dropped, and
+//! the admin password is never stored in plain text.
 
 use crate::support::dev;
 use dev::Dev;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// As the database's own administrator.
+/// Runs SQL as the database's root user and returns the output lines.
 fn sql(dev: &Dev, sql: &str) -> BTreeSet<String> {
     let socket = dev.dir().join("mariadb/s");
     let mut client = Command::new("mariadb");
@@ -22,7 +23,7 @@ fn sql(dev: &Dev, sql: &str) -> BTreeSet<String> {
     String::from_utf8(done.stdout).unwrap().lines().map(str::to_owned).collect()
 }
 
-/// Waits until the status is so.
+/// Waits until the cluster status meets the condition.
 fn until(dev: &Dev, what: &str, good: impl Fn(&Value) -> bool) -> Duration {
     dev.until(what, LIMIT, &["cluster", "status"], good)
 }
@@ -32,7 +33,7 @@ fn made(status: &Value, count: u64) -> bool {
     accounts["made"] == count && accounts["wanted"] == count && accounts["error"] == ""
 }
 
-/// Names without the cluster's part: `2-data`.
+/// Strips the cluster prefix from account names, leaving for example `2-data`.
 fn short(accounts: &BTreeSet<String>) -> BTreeSet<String> {
     accounts.iter().map(|name| name.splitn(3, '-').nth(2).unwrap().to_owned()).collect()
 }
@@ -42,7 +43,7 @@ fn every_server_is_connected_as_itself() {
     let dev = Dev::up(&[]);
     let roles: Vec<&str> = Role::with_account().filter_map(|role| role.duty().account).collect();
     let of_nodes = |nodes: usize| (nodes * roles.len()) as u64;
-    until(&dev, "all accounts are made", |status| made(status, of_nodes(3)));
+    until(&dev, "all accounts are created", |status| made(status, of_nodes(3)));
     let status = dev.json(&["cluster", "status"]);
     let nodes: Vec<(String, u64)> = status["nodes"]
         .as_array()
@@ -53,14 +54,14 @@ fn every_server_is_connected_as_itself() {
     let wanted: BTreeSet<String> =
         nodes.iter().flat_map(|(_, id)| roles.iter().map(move |role| format!("{id}-{role}"))).collect();
     let connected = "SELECT DISTINCT user FROM information_schema.processlist WHERE user LIKE 'elpis%'";
-    // Network servers need theirs only while they are of an earlier version.
+    // Only network servers of an earlier version use their account.
     let connects = wanted.iter().filter(|name| !name.ends_with("-network")).cloned().collect();
-    until(&dev, "all accounts are connected, the administration's is not", |_| {
+    until(&dev, "all service accounts are connected and the admin account is not", |_| {
         let users = sql(&dev, connected);
         !users.contains("elpis") && short(&users) == connects
     });
 
-    // Work goes on under them, and nobody else could read the password.
+    // Results are stored with these accounts, and no other user can read the admin password.
     let sink = dev.env("ELPIS_SINK");
     dev.run(&["check", "add", &format!("tcp {sink}"), "--interval", "1"]);
     let stored = "SELECT 1 FROM elpis.trun_ledger LIMIT 1";
@@ -75,7 +76,7 @@ fn every_server_is_connected_as_itself() {
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
 
-    // An address or a password that does not work would stop every node.
+    // An invalid URL or password must be rejected, because it would stop every node.
     let file = dev.dir().join("db.password");
     let wrong = dev.dir().join("wrong.password");
     std::fs::write(&wrong, "wrong").unwrap();
@@ -88,35 +89,35 @@ fn every_server_is_connected_as_itself() {
     assert_eq!(dev.json(&["cluster", "status"])["database"], status["database"]);
     dev.run(&["cluster", "database", "--database-url", url, "--password-file", file.to_str().unwrap()]);
 
-    // A new master makes everything once more, and says what it lacks.
+    // A new master recreates all accounts, and reports missing privileges.
     sql(&dev, "REVOKE CREATE USER ON *.* FROM 'elpis'@'localhost'");
     let master = status["master"].as_str().unwrap().to_owned();
     dev.run(&["dev", "kill", &master]);
-    let took = until(&dev, "the new master says what it lacks", |status| {
+    let took = until(&dev, "the new master reports the missing privilege", |status| {
         let error = status["database"]["accounts"]["error"].as_str().unwrap_or_default();
         error.contains("GRANT CREATE USER ON *.* TO 'elpis'@'localhost'")
     });
-    println!("killed the master: the next one named what the administration account lacks after {took:?}");
+    println!("master killed: the new master reported the admin account's missing privilege after {took:?}");
     sql(&dev, "GRANT CREATE USER ON *.* TO 'elpis'@'localhost'");
-    until(&dev, "nothing is lacking", |status| made(status, of_nodes(3)));
+    until(&dev, "no privilege is missing", |status| made(status, of_nodes(3)));
     dev.run(&["dev", "start", &master]);
     until(&dev, "the node is back", |status| status["can_lose"] == 1);
 
-    // A removed node's accounts go, the others' stay.
+    // A removed node's accounts are dropped, and those of the other nodes remain.
     let gone = nodes.iter().find(|(name, _)| *name != master).unwrap();
     dev.run(&["node", "drain", &gone.0]);
-    until(&dev, "it owns nothing", |status| {
+    until(&dev, "the drained node owns no shards", |status| {
         let all = status["nodes"].as_array().cloned().unwrap_or_default();
         all.iter().any(|node| node["name"] == gone.0.as_str() && node["shards"] == 0)
             && status["master"].is_string()
             && status["master"] != gone.0.as_str()
     });
     dev.run(&["node", "remove", &gone.0]);
-    let took = until(&dev, "its accounts are gone", |status| {
+    let took = until(&dev, "the removed node's accounts are dropped", |status| {
         let left = short(&sql(&dev, "SELECT user FROM mysql.user WHERE user LIKE 'elpis-%'"));
         made(status, of_nodes(2))
             && left
                 == wanted.iter().filter(|name| !name.starts_with(&format!("{}-", gone.1))).cloned().collect()
     });
-    println!("removed a node: its accounts were gone after {took:?}");
+    println!("node removed: its accounts were dropped after {took:?}");
 }

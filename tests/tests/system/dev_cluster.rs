@@ -1,5 +1,6 @@
-//! A whole cluster of real processes: three nodes come up, checks run, the master is killed, its shards get owners,
-//! results go on, it comes back, all stop and start again; nothing was recorded twice, nothing is left behind.
+//! End-to-end test on a cluster of real processes. Three nodes start and run checks. The master is killed,
+//! its shards are reassigned and results continue. It returns, and then the whole cluster is restarted. No
+//! run is recorded twice, and nothing is left behind.
 
 use crate::support::dev;
 use dev::{Dev, all_owned, node};
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 const CHECKS: u64 = 30;
 
-/// Processes whose command line names the folder.
+/// Returns the command lines of the processes that mention the directory.
 fn processes_of(folder: &Path) -> Vec<String> {
     let folder = folder.to_string_lossy().into_owned();
     let lines = std::fs::read_dir("/proc").unwrap().filter_map(|entry| {
@@ -24,7 +25,8 @@ fn recorded(ledger: &Value) -> u64 {
     ledger["recorded"].as_u64().unwrap_or(0)
 }
 
-/// The node that leads the database gives it away, keeps no copy, and gets one again.
+/// Removes the database role from the primary's node, which hands over and stops its server, and then
+/// restores the role.
 fn a_node_does_without_a_copy(dev: &Dev) {
     let limit = Duration::from_secs(60);
     let copy = |status: &Value, name: &str| node(status, name)["database"]["main"].clone();
@@ -32,11 +34,11 @@ fn a_node_does_without_a_copy(dev: &Dev) {
         let whole = |name: &&str| ["primary", "replica"].iter().any(|word| copy(status, name) == *word);
         ["n1", "n2", "n3"].iter().all(whole)
     };
-    dev.until("all copies are whole", limit, &["cluster", "status"], whole);
+    dev.until("every node is a primary or a replica", limit, &["cluster", "status"], whole);
     let status = dev.json(&["cluster", "status"]);
     let led = status["database"]["primary"].as_str().unwrap().to_owned();
     dev.run(&["cluster", "roles", &led, "no-database"]);
-    dev.until("another node leads, and its server has ended", limit, &["cluster", "status"], |status| {
+    dev.until("another node is the primary and the old server has stopped", limit, &["cluster", "status"], |status| {
         let folder = format!("/{led}/");
         let server = |line: &String| line.contains("mariadbd") && line.contains(&folder);
         status["database"]["primary"] != led.as_str()
@@ -47,7 +49,7 @@ fn a_node_does_without_a_copy(dev: &Dev) {
     let (done, said) = dev.command(&["cluster", "roles", other, "no-database"]);
     assert!(!done && said.contains("fewer than two other nodes"), "{said}");
     dev.run(&["cluster", "roles", &led, "all"]);
-    dev.until("it has a copy again", limit, &["cluster", "status"], whole);
+    dev.until("the node is a replica again", limit, &["cluster", "status"], whole);
 }
 
 #[test]
@@ -84,9 +86,9 @@ fn the_master_dies_and_the_checks_go_on() {
     let agents = dev.json(&["agent", "list"]);
     let agents = agents.as_array().unwrap().iter().filter(|agent| agent["name"] != AGENT_NAME);
     assert_eq!(agents.count() as u64, CHECKS);
-    // Without an end the ledger leaves out the newest 30 s.
+    // Without `--to`, the run history omits the last 30 s.
     let ledger = ["ledger", "check", "--to", "0s"];
-    dev.until("every check ran", Duration::from_secs(30), &ledger, |l| recorded(l) >= CHECKS);
+    dev.until("every check has run", Duration::from_secs(30), &ledger, |l| recorded(l) >= CHECKS);
 
     let master = dev.json(&["cluster", "status"])["master"].as_str().unwrap().to_owned();
     dev.run(&["dev", "kill", &master]);
@@ -97,12 +99,12 @@ fn the_master_dies_and_the_checks_go_on() {
     println!("{master} (master) killed: every shard owned after {took:?}");
     let down = format!("{master} is down: others do its work");
     let events = ["event", "list", "--kind", "cluster"];
-    let took = dev.until("an event says it", Duration::from_secs(15), &events, |events| {
+    let took = dev.until("an event reports the failure", Duration::from_secs(15), &events, |events| {
         events.as_array().unwrap().iter().any(|event| event["event"] == down.as_str())
     });
-    println!("an event says so after {took:?} more");
+    println!("failure event after another {took:?}");
     let before = recorded(&dev.json(&ledger));
-    dev.until("results go on", Duration::from_secs(20), &ledger, |l| recorded(l) >= before + 2 * CHECKS);
+    dev.until("results continue", Duration::from_secs(20), &ledger, |l| recorded(l) >= before + 2 * CHECKS);
 
     dev.run(&["dev", "start", &master]);
     dev.until("the node is back", Duration::from_secs(20), &["cluster", "status"], |status| {
@@ -113,7 +115,7 @@ fn the_master_dies_and_the_checks_go_on() {
 
     a_node_does_without_a_copy(&dev);
     let before = recorded(&dev.json(&ledger));
-    dev.until("results go on", Duration::from_secs(20), &ledger, |l| recorded(l) >= before + CHECKS);
+    dev.until("results continue", Duration::from_secs(20), &ledger, |l| recorded(l) >= before + CHECKS);
 
     dev.run(&["dev", "down"]);
     assert_eq!(processes_of(dev.dir()), Vec::<String>::new());

@@ -1,6 +1,7 @@
-//! Faults that loopback cannot play: three nodes of real processes, each in a network namespace of its own, whose links
-//! are cut both ways, one way and again and again, whose processes are killed, stopped and kept dead. The run ledger
-//! says in the end whether anything ran twice or stood still for long.
+//! Faults that cannot be simulated on the loopback interface. Three nodes of real processes each run in their
+//! own network namespace. Their links are cut in both directions, in one direction and repeatedly, and their
+//! processes are killed, paused and left dead. Afterwards the run history shows whether any check ran twice
+//! or stalled for long.
 
 use crate::support::{Turn, turn, writers};
 
@@ -11,7 +12,7 @@ mod world;
 use std::time::Duration;
 use world::World;
 
-/// The right to make namespaces; `None` where none can be.
+/// Acquires the lock for creating network namespaces. Returns `None` if they are not available.
 fn machine(test: &str) -> Option<Turn> {
     if let Some(why) = World::impossible() {
         println!("SKIPPED {test}: {why}");
@@ -22,29 +23,31 @@ fn machine(test: &str) -> Option<Turn> {
 
 const CHECKS: u32 = 60;
 const YEAR_S: i64 = 31_536_000;
-/// A node cut off or dead: owned again within the bar times a busy machine.
+/// Timeout for reassigning the shards of a dead or isolated node: the target, with a margin for a busy
+/// machine.
 const MOVED: Duration = Duration::from_secs(12);
 
 #[test]
 #[ignore = "3 minutes: make test-faults"]
 fn links_and_processes_fail_and_nothing_runs_twice() {
-    let Some(_machine) = machine("links_and_processes_fail_and_nothing_runs_twice") else { return };
+    let Some(_machine) = machine("links_and_processes_fail_without_duplicate_runs") else { return };
     let mut world = World::new();
     world.form();
     world.add_checks(CHECKS, 2);
     let from = world.unix_s();
 
-    // A node comes back with its clock a year ahead, works by the cluster's time, and goes through all that follows.
+    // A node returns with its clock a year ahead. It must use cluster time, and keeps the wrong clock for all
+    // following faults.
     let node = world.busiest_but(None);
     world.kill_all(node);
     world.until_lost(node, MOVED);
     world.set_clock(node, YEAR_S);
     world.start_all(node);
-    world.until("it owns shards again", Duration::from_secs(60), |world| {
+    world.until("the node owns shards again", Duration::from_secs(60), |world| {
         world.any_status().is_some_and(|status| world.shards(&status, node) > 10)
     });
     let since = world.unix_s();
-    world.until("it has stored results", Duration::from_secs(20), |world| {
+    world.until("the node has stored results", Duration::from_secs(20), |world| {
         let ledger = world.ledger(since, world.unix_s() + 1);
         ledger["by_node"][world::name(node)].as_u64() > Some(10)
     });
@@ -56,29 +59,30 @@ fn links_and_processes_fail_and_nothing_runs_twice() {
         .filter(|module| module["agent"] != elpis_monitor::self_monitoring::AGENT_NAME)
     {
         let at = module["timestamp"].as_i64().unwrap();
-        assert!((at - world.unix_s()).abs() < 60, "a year off: {module}");
+        assert!((at - world.unix_s()).abs() < 60, "the timestamp does not use cluster time: {module}");
     }
 
-    // The master is cut off: it stops by itself, the others go on.
+    // Isolate the master. It stops on its own, and the others continue.
     let master = world.master();
     world.cut(master);
     let took = world.until_lost(master, MOVED);
-    println!("master cut off: owned again after {took:?}");
-    world.until("the one cut off holds no lease", Duration::from_secs(5), |world| {
+    println!("master isolated: shards reassigned after {took:?}");
+    world.until("the isolated node has no master", Duration::from_secs(5), |world| {
         world.status(master).is_some_and(|status| status["master"].is_null())
     });
     world.heal(master);
     world.until_back(master);
 
-    // A follower is heard by nobody, though it hears.
+    // Drop a follower's outbound traffic while it can still receive.
     let mute = world.busiest_but(Some(world.master()));
     world.mute(mute);
     let took = world.until_lost(mute, MOVED);
-    println!("mute: owned again after {took:?}");
+    println!("outbound traffic dropped: shards reassigned after {took:?}");
     world.unmute(mute);
     world.until_back(mute);
 
-    // A link that comes and goes, faster than a lease and slower: it is held down, and gets no work to lose again.
+    // A link flaps, both faster and slower than the lease validity. The node is held down, so it gets no
+    // shards that it would lose again.
     let flapping = world.busiest_but(Some(world.master()));
     let before = world.reassignments(flapping);
     for round in 0..8u64 {
@@ -89,10 +93,10 @@ fn links_and_processes_fail_and_nothing_runs_twice() {
     }
     world.until_back(flapping);
     let moved = world.reassignments(flapping) - before;
-    println!("a flapping link: its work moved {moved} times");
-    assert!(moved <= 3, "8 cuts moved work {moved} times");
+    println!("flapping link: shards moved {moved} times");
+    assert!(moved <= 3, "8 link failures moved shards {moved} times");
 
-    // Servers die and hang; each is started again as a supervisor would.
+    // Services die and hang. Each is restarted as a supervisor would do it.
     for (role, signal) in [
         ("network-server", "KILL"),
         ("data-server", "KILL"),
@@ -102,12 +106,12 @@ fn links_and_processes_fail_and_nothing_runs_twice() {
     ] {
         let node = world.busiest_but(None);
         world.signal(node, role, signal);
-        world.until("the process is gone", Duration::from_secs(8), |world| !world.runs(node, role));
+        world.until("the process has exited", Duration::from_secs(8), |world| !world.runs(node, role));
         world.start_again(node, role);
-        println!("{role} {signal}: back");
+        println!("{role} {signal}: recovered");
     }
 
-    // Stopped at any moment of its transactions: between fence and COMMIT too.
+    // Pause the service at varying points of its transactions, including between the fence check and COMMIT.
     let node = world.busiest_but(None);
     for pause in [40u64, 170, 310, 90] {
         std::thread::sleep(Duration::from_millis(pause));
@@ -117,29 +121,30 @@ fn links_and_processes_fail_and_nothing_runs_twice() {
     }
     world.until_back(node);
 
-    // A node agent dies under its servers: they stop by themselves, and the others take over.
+    // Kill a node daemon while its services run. They stop on their own, and the other nodes take over.
     let node = world.busiest_but(Some(world.master()));
     world.signal(node, "node", "KILL");
     let took = world.until_lost(node, MOVED);
-    println!("node agent killed: owned again after {took:?}");
+    println!("node daemon killed: shards reassigned after {took:?}");
     world.start(node, "node");
     world.until_back(node);
 
-    // A server that stays dead under a living node agent, on the master: its shards go to others in the end.
+    // A service on the master stays dead while the node daemon runs. Its shards eventually move to other
+    // nodes.
     let node = world.master();
     world.signal(node, "data-server", "KILL");
-    let took = world.until("its shards have gone", Duration::from_secs(60), |world| {
+    let took = world.until("the node's shards are reassigned", Duration::from_secs(60), |world| {
         world.any_status().is_some_and(|status| world.shards(&status, node) == 0 && world::all_owned(&status))
     });
-    println!("a data server that stays dead: its node owns nothing after {took:?}");
+    println!("data server left dead: shards reassigned after {took:?}");
     world.start_again(node, "data-server");
 
-    // A node dies with a COMMIT in flight, which the database makes good after its death.
+    // A node dies with a COMMIT in flight, which the database completes after the node's death.
     let mut caught = None;
     world.until("a COMMIT is in flight", Duration::from_secs(60), |world| {
         world.hold_commits();
-        // Longer than an interval of the checks. None in that time: a takeover's COMMIT holds the rows back that the
-        // others' transactions begin with.
+        // Wait longer than the check interval. If no COMMIT appears in that time, a takeover's COMMIT is
+        // locking the rows that the other transactions start with.
         for _ in 0..40 {
             caught = world.in_commit().first().copied();
             if caught.is_some() {
@@ -161,15 +166,15 @@ fn links_and_processes_fail_and_nothing_runs_twice() {
     );
     world.let_commits_go();
     let took = world.until_lost(node, MOVED);
-    println!("killed with a COMMIT in flight: owned again after {took:?}");
+    println!("killed with a COMMIT in flight: shards reassigned after {took:?}");
     world.start_all(node);
 
-    // Slots of the last seconds may be on their way.
+    // Results of the last few seconds may still be in flight.
     std::thread::sleep(Duration::from_secs(4));
     let ledger = world.ledger(from, world.unix_s() - 3);
     println!("{ledger}");
     assert_eq!(ledger["recorded_twice"], 0, "{ledger}");
-    // Most of what was due ran, however quickly all of this went by.
+    // Most scheduled runs must have happened, however quickly the test ran.
     let count = |name: &str| ledger[name].as_u64().unwrap_or(0);
     assert!(count("due") > u64::from(CHECKS) * 15 && count("recorded") * 10 > count("due") * 6, "{ledger}");
     assert!(ledger["longest_gap_ms"].as_i64() <= Some(40_000), "{ledger}");

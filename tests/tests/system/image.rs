@@ -1,4 +1,4 @@
-//! What the image's files say, without booting it: ports, units, commands.
+//! Static checks of the image's files without booting it: ports, units and commands.
 
 use crate::support::dev;
 use crate::support::root;
@@ -16,7 +16,7 @@ fn units() -> Vec<(String, String)> {
     names.map(|name| (name.clone(), read(&format!("systemd/{name}")))).collect()
 }
 
-/// The packet filter, the documentation and what the units listen on name the same ports.
+/// The packet filter, the documentation and the units' listen addresses must list the same ports.
 #[test]
 fn three_lists_of_ports_are_one() {
     let filter = read("iso/root/etc/nftables.conf");
@@ -27,7 +27,7 @@ fn three_lists_of_ports_are_one() {
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split("/tcp").next()?.parse().ok())
         .collect();
-    // SSH has its port open only while it is on.
+    // The SSH port is open only while SSH is enabled.
     let ssh = read("systemd/elpis-ssh.service");
     let turned_on = ssh.split("turned_on { ").nth(1).unwrap().split(' ').next().unwrap();
     let all: BTreeSet<u16> = open.iter().copied().chain([turned_on.parse().unwrap()]).collect();
@@ -39,10 +39,11 @@ fn three_lists_of_ports_are_one() {
             listened.insert(pair[1].rsplit(':').next().unwrap().parse::<u16>().unwrap());
         }
     }
-    assert_eq!(listened, open, "what the units listen on and the packet filter");
+    assert_eq!(listened, open, "the units' listen addresses and the packet filter");
 }
 
-/// The group on which new machines are heard of is the same in the program, the packet filter and the documentation.
+/// The multicast group for discovering new machines must be the same in the code, the packet filter and the
+/// documentation.
 #[test]
 fn new_machines_are_heard_where_the_filter_lets_them_in() {
     let program = read("cluster/src/beacon.rs");
@@ -61,7 +62,7 @@ fn new_machines_are_heard_where_the_filter_lets_them_in() {
     assert!(row.starts_with(&format!("| {port}/udp |")) && row.contains(&address), "{row}");
 }
 
-/// What a release is held to: whole, sorted, with a hash for each package's file.
+/// The manifest that pins a release must be complete and sorted, with a hash for each package file.
 #[test]
 fn the_manifest_names_every_package() {
     let manifest = read("iso/manifest");
@@ -74,14 +75,14 @@ fn the_manifest_names_every_package() {
         names.push(words[0]);
     }
     let sorted: BTreeSet<&str> = names.iter().copied().collect();
-    assert!(sorted.iter().eq(&names), "sorted, each package once");
+    assert!(sorted.iter().eq(&names), "the manifest must be sorted and list each package once");
     let asked = read("iso/packages");
     for name in asked.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace) {
-        assert!(sorted.contains(name), "iso/manifest lacks {name}: make iso-manifest");
+        assert!(sorted.contains(name), "iso/manifest lacks {name}; run make iso-manifest");
     }
 }
 
-/// A unit that starts a command which this program does not have would fail only in the booted image.
+/// A unit that starts a nonexistent command would otherwise fail only in the booted image.
 #[test]
 fn units_start_commands_that_there_are() {
     let mut seen = 0;
@@ -96,7 +97,7 @@ fn units_start_commands_that_there_are() {
         let done = Command::new(dev::program()).args(&commands).arg("--help").output().unwrap();
         assert!(done.status.success(), "{name}: elpis {}", commands.join(" "));
         let help = String::from_utf8_lossy(&done.stdout).into_owned();
-        // What runs when it has ended is systemd's.
+        // `ExecStopPost` runs a systemd program, not ours.
         let ours = text.lines().filter(|line| !line.starts_with("ExecStopPost="));
         for option in ours.flat_map(str::split_whitespace).filter(|word| word.starts_with("--")) {
             assert!(help.contains(option), "{name}: elpis {} has no {option}", commands.join(" "));
@@ -106,14 +107,15 @@ fn units_start_commands_that_there_are() {
     assert!(seen >= 9, "only {seen} units start this program");
 }
 
-/// Shells, which may do everything: after somebody typed a code that was made for it, and for whose key was given.
+/// Units that run unrestricted shells: one after a single-use code is entered, and one for configured SSH
+/// keys.
 const SHELLS: [&str; 2] = ["elpis-login@.service", "elpis-ssh.service"];
 
 fn sandboxed() -> impl Iterator<Item = (String, String)> {
     units().into_iter().filter(|(name, _)| name.ends_with(".service") && !SHELLS.contains(&name.as_str()))
 }
 
-/// Everything that runs for long is shut in.
+/// Every long-running service is sandboxed.
 #[test]
 fn every_unit_is_sandboxed() {
     for (name, text) in sandboxed() {
@@ -131,7 +133,8 @@ fn every_unit_is_sandboxed() {
     }
 }
 
-/// What runs for long says when it is ready and is started anew when it hangs; the node agent may be what hangs.
+/// Long-running services report readiness and are restarted by systemd when they hang, because the node
+/// daemon itself may be the one that hangs.
 #[test]
 fn systemd_watches_every_server() {
     let mut seen = 0;
@@ -145,15 +148,15 @@ fn systemd_watches_every_server() {
         }
         assert!(
             words(&text, "RestrictAddressFamilies=").contains(&"AF_UNIX"),
-            "{name} does not reach systemd"
+            "{name} cannot reach systemd's notification socket"
         );
         seen += 1;
     }
     assert_eq!(seen, 2 + Role::ALL.len());
 }
 
-/// Lists that no program makes name every server of the table of roles: the image's units that start, the package's units,
-/// the users.
+/// Manually maintained lists must include every service in the role table: the image's enabled units, the
+/// package's units and the users.
 #[test]
 fn no_list_forgets_a_server() {
     let starts = read("iso/customise");
@@ -166,30 +169,30 @@ fn no_list_forgets_a_server() {
         let unit = read(&format!("systemd/elpis-{role}.service"));
         assert!(
             unit.contains(&format!("\nExecStart=/usr/bin/elpis {role} --")),
-            "{role}'s unit starts something else"
+            "the unit of {role} starts a different command"
         );
         assert!(
             starts.contains(&format!("elpis-{role}").as_str()),
             "iso/customise does not enable elpis-{role}"
         );
-        assert!(package.split(' ').any(|unit| unit == role), "deb/build leaves elpis-{role} out");
-        assert!(users.contains(&format!("\nu elpis-{role} ")), "there is no user elpis-{role}");
+        assert!(package.split(' ').any(|unit| unit == role), "deb/build omits elpis-{role}");
+        assert!(users.contains(&format!("\nu elpis-{role} ")), "user elpis-{role} does not exist");
     }
 }
 
-/// The user that a unit names; `None` = root.
+/// Returns a unit's `User=`, or `None` for root.
 fn user(unit: &str) -> Option<&str> {
     unit.lines().find_map(|line| line.strip_prefix("User="))
 }
 
-/// Words behind a setting of a unit, wherever it is repeated.
+/// Returns the values of a unit setting, from all lines that set it.
 fn words<'a>(unit: &'a str, setting: &str) -> Vec<&'a str> {
     let lines = unit.lines().filter_map(|line| line.strip_prefix(setting));
     lines.flat_map(str::split_whitespace).collect()
 }
 
-/// Each server has a user of its own name, which the image knows by a number that stays; of the node's files it finds its
-/// own and the sockets, no key but the one that is handed to it, and only the node agent the others.
+/// Each service has its own user with a fixed id in the image. Of the node's files, it sees only its own and
+/// the sockets, and no key except one that is passed to it. Only the node daemon sees the rest.
 #[test]
 fn each_server_has_a_user_and_files_of_its_own() {
     let accounts = read("iso/root/usr/lib/sysusers.d/elpis.conf");
@@ -198,7 +201,7 @@ fn each_server_has_a_user_and_files_of_its_own() {
     for line in accounts.lines().filter(|line| !line.starts_with('#')) {
         let mut fields = line.split_whitespace();
         let (_, name, number) = (fields.next(), fields.next().unwrap(), fields.next().unwrap());
-        let number: u32 = number.parse().unwrap_or_else(|_| panic!("{name} has no fixed number"));
+        let number: u32 = number.parse().unwrap_or_else(|_| panic!("{name} has no fixed id"));
         assert!(numbers.insert(number) && known.insert(name), "{line}");
     }
     let mut users = BTreeSet::new();
@@ -211,7 +214,8 @@ fn each_server_has_a_user_and_files_of_its_own() {
         for group in group.iter().copied().chain(others) {
             assert!(known.contains(group), "{name}: the image has no group {group}");
         }
-        // Those work on the machine itself, as root for a moment; the last one speaks to the node agent as itself.
+        // These units configure the machine itself and run briefly as root. `appliance form` talks to the
+        // node daemon as that daemon's user.
         if command == "appliance" {
             assert_eq!(user(&text), start.starts_with("appliance form").then_some("elpis"), "{name}");
             assert!(!faces_network(&text) || SHELLS.contains(&name.as_str()), "{name}");
@@ -219,11 +223,11 @@ fn each_server_has_a_user_and_files_of_its_own() {
         }
         if command == "node" {
             assert_eq!(user(&text), Some("elpis"));
-            assert!(text.contains(" --own-users "), "it hears servers for their own roles only");
+            assert!(text.contains(" --own-users "), "the node daemon must accept services only for their own roles");
             assert!(users.insert("elpis".to_owned()));
             continue;
         }
-        // It reads the journal, and nothing of the node.
+        // The log forwarder reads the journal and none of the node's files.
         if command == "log-forwarder" {
             assert_eq!(user(&text), Some("elpis-log-forwarder"));
             assert_eq!(words(&text, "BindPaths="), ["/var/lib/elpis/log-forwarder"]);
@@ -232,7 +236,8 @@ fn each_server_has_a_user_and_files_of_its_own() {
             assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
             continue;
         }
-        // It runs what root put into one folder, and finds nothing of the node.
+        // The command runner executes what root has installed in one directory, and sees none of the node's
+        // files.
         if command == "run-command" {
             assert_eq!((user(&text), &group[..]), (Some("elpis-command"), &["elpis-command"][..]));
             assert_eq!(words(&text, "TemporaryFileSystem="), ["/var/lib/elpis:ro", "/var/lib/elpis-data:ro"]);
@@ -246,7 +251,8 @@ fn each_server_has_a_user_and_files_of_its_own() {
         assert_eq!(group, [own.as_str()], "{name}");
         assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"), "{name} sees all files");
         let reads: &[&str] = match command {
-            // What the operator gave: the certificate is the console's to write, the password may not be there.
+            // Files supplied by the operator: only the console writes the certificate, and the password file
+            // may not exist.
             "tentacle-server" => {
                 &["/var/lib/elpis/run", "/var/lib/elpis/certificate", "-/var/lib/elpis/tentacle.password"]
             }
@@ -262,16 +268,16 @@ fn each_server_has_a_user_and_files_of_its_own() {
             _ => &[],
         };
         let writes: Vec<String> = writes.iter().map(|path| format!("/var/lib/elpis/{path}")).collect();
-        // A disk of the history database may be missing.
+        // The history database's disk may be missing.
         let held: Vec<&str> =
             words(&text, "BindPaths=").into_iter().map(|path| path.trim_start_matches('-')).collect();
         assert_eq!(held, writes, "{name}");
-        // Its socket for users who only look.
+        // The console's socket for viewers.
         let sockets: &[&str] = if command == "console" { &["/run/elpis-read"] } else { &[] };
         assert_eq!(words(&text, "ReadWritePaths="), sockets, "{name}");
         let key = ["tentacle-server", "db-gate"].contains(&command);
         assert_eq!(text.contains("node.key"), key, "{name} and the node's key");
-        // Who is in the group of what is not its own.
+        // Supplementary groups, which give access to other services' files.
         let mut groups = vec!["elpis-servers"];
         if !["tentacle-server", "network-server", "address-keeper"].contains(&command) {
             groups.push("elpis-database");
@@ -282,11 +288,12 @@ fn each_server_has_a_user_and_files_of_its_own() {
         assert_eq!(words(&text, "SupplementaryGroups="), groups, "{name}");
         assert!(users.insert(own));
     }
-    // The node agent's, too.
+    // One more user for the node daemon.
     assert_eq!(users.len(), 1 + Role::ALL.len(), "{users:?}");
 }
 
-/// Messages of alerts leave from there, and by commands, which the worker has run at a socket that nobody else may use.
+/// The worker sends notifications over the network, and runs alert commands through a socket that no other
+/// user may access.
 #[test]
 fn the_worker_has_a_way_to_others() {
     let worker = read("systemd/elpis-worker.service");
@@ -301,21 +308,22 @@ fn the_worker_has_a_way_to_others() {
     );
 }
 
-/// It has a way to others: the audit on a machine asks the same.
+/// Returns whether a unit has network access. The appliance audit applies the same rule.
 fn faces_network(unit: &str) -> bool {
     let families = words(unit, "RestrictAddressFamilies=");
     let shut = ["PrivateNetwork=yes", "IPAddressDeny=any"].iter().any(|line| unit.contains(line));
     families.contains(&"AF_PACKET") || (families.contains(&"AF_INET") && !shut)
 }
 
-/// What a unit could do if it were taken over, as systemd itself rates it: 0 nothing, 10 everything.
+/// Checks systemd's exposure rating of what a compromised unit could do, from 0 (nothing) to 10 (everything).
 #[test]
 fn no_unit_is_exposed() {
-    /// In tenths: servers, which talk to others, and what works on disks and screens as root for a moment.
+    /// Maximum ratings in tenths: for network-facing services, and for units that briefly run as root to work
+    /// on disks and screens.
     const SERVER: u32 = 14;
     const ROOT: u32 = 25;
-    /// The node agent sees the processes of other users and kills those that hang, and asks the kernel for the machine's
-    /// addresses.
+    /// The node daemon sees other users' processes and kills those that hang, and queries the kernel for the
+    /// machine's addresses.
     const NODE: u32 = 18;
     let folder = tempfile::tempdir().unwrap();
     for (name, text) in sandboxed() {
@@ -326,7 +334,7 @@ fn no_unit_is_exposed() {
             .arg(&path)
             .output()
         else {
-            println!("skipped: there is no systemd-analyze here");
+            println!("skipped: systemd-analyze is not installed");
             return;
         };
         let said = String::from_utf8_lossy(&done.stdout).into_owned();
@@ -340,7 +348,7 @@ fn no_unit_is_exposed() {
             true => SERVER,
             false => ROOT,
         };
-        assert!(rated <= most, "{name}: {rated} tenths, {most} at most");
+        assert!(rated <= most, "{name}: exposure is {rated} tenths, but the maximum is {most}");
     }
 }
 

@@ -1,5 +1,6 @@
-//! The whole product: real processes, links, browsers and emulated machines; and the rules of the repository.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a test says what broke by panicking
+//! System tests: real processes, network links, browsers and emulated machines, plus the repository's own
+//! rules.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // tests report failures by panicking
 
 mod alerts;
 mod architecture;

@@ -1,5 +1,5 @@
-//! What an operator needs on a bad day, on a real cluster: more in the logs for a while, without a restart; another timing
-//! profile while all works.
+//! Operational changes on a running cluster: raising the log level temporarily without a restart, and
+//! changing the timing profile.
 
 use crate::support::dev;
 use dev::{Dev, all_owned};
@@ -11,7 +11,7 @@ const SOON: Duration = Duration::from_secs(15);
 const CHANGED: &str = "log level changed for a while";
 const BACK: &str = "log level back to what it was";
 
-/// Of a node of a development cluster, which holds no virtual addresses.
+/// Returns the processes of a development node, which has no virtual IPs.
 fn processes() -> Vec<&'static str> {
     let servers = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
     std::iter::once("node").chain(servers.map(Role::as_str)).collect()
@@ -32,7 +32,7 @@ fn a_log_level_changes_while_all_runs_and_goes_back_by_itself() {
         dev.run(&["tentacle-client", "send", "--server", &server, &file.display().to_string()]);
     };
 
-    // One server of another node than the one that is asked.
+    // Change one service on a node other than the one that receives the command.
     let order =
         ["node", "log-level", "n2", "debug", "--role", "tentacle-server", "--for", "1h", "--on", "n1"];
     let answer = dev.json(&order);
@@ -41,21 +41,21 @@ fn a_log_level_changes_while_all_runs_and_goes_back_by_itself() {
         (&"n2".into(), &"debug".into()),
         "{answer}"
     );
-    dev.wait("it has changed", SOON, || log("n2", "tentacle-server").contains(CHANGED));
+    dev.wait("the log level has changed", SOON, || log("n2", "tentacle-server").contains(CHANGED));
     send(1, "one.1.data");
     send(2, "two.1.data");
-    dev.wait("it says more", SOON, || log("n2", "tentacle-server").contains("DEBUG elpis_tentacle"));
-    assert_eq!(count(&log("n1", "tentacle-server"), "DEBUG"), 0, "nobody asked n1");
-    assert_eq!(count(&log("n2", "data-server"), CHANGED), 0, "nobody asked this one");
+    dev.wait("debug messages are logged", SOON, || log("n2", "tentacle-server").contains("DEBUG elpis_tentacle"));
+    assert_eq!(count(&log("n1", "tentacle-server"), "DEBUG"), 0, "n1 must not be affected");
+    assert_eq!(count(&log("n2", "data-server"), CHANGED), 0, "other services must not be affected");
 
-    // A process that is started again hears of it, too.
+    // A restarted process gets the changed level too.
     let pid = dev.json(&["dev", "status"])["nodes"][1]["processes"]["tentacle-server"]["pid"].to_string();
     assert!(std::process::Command::new("kill").args(["-9", &pid]).status().unwrap().success());
-    dev.wait("the new process", SOON, || count(&log("n2", "tentacle-server"), CHANGED) == 2);
+    dev.wait("the new process has the changed level", SOON, || count(&log("n2", "tentacle-server"), CHANGED) == 2);
     dev.run(&["node", "log-level", "n2", "default"]);
-    dev.wait("it is as started", SOON, || log("n2", "tentacle-server").contains(BACK));
+    dev.wait("the log level is reset", SOON, || log("n2", "tentacle-server").contains(BACK));
 
-    // All of a node; nobody takes it back.
+    // Change all processes of a node, and let the change expire.
     dev.run(&["node", "log-level", "n1", "info,elpis_node_api=trace", "--for", "2s"]);
     for process in processes() {
         dev.wait(process, SOON, || log("n1", process).contains(CHANGED));
@@ -88,17 +88,17 @@ fn the_timing_profile_changes_while_checks_run() {
     }
     let (named, said) = dev.command(&["cluster", "profile", "quick"]);
     assert!(!named && said.contains("lan, safe, metro"), "{said}");
-    // To a slower one and to a quicker: every node agent starts anew, the work goes on.
+    // Switch to a slower profile and then to a faster one. Every node daemon restarts while checks continue.
     for (profile, lease_ms) in [("metro", 3_000..=4_000), ("lan", 1..=1_500)] {
         dev.run(&["cluster", "profile", profile]);
-        let what = format!("all run with {profile}");
+        let what = format!("all nodes use {profile}");
         let took = dev.until(&what, Duration::from_secs(120), &["cluster", "profile"], |seen| {
             let with = |node: &Value| node["timing"]["runs"] == profile;
             let settled = seen["profile"]["settled"] == true && seen["profile"]["claim"] == profile;
             settled && seen["nodes"].as_array().unwrap().iter().all(with)
         });
         println!("{profile} after {took:?}");
-        dev.until("leases count by it", SOON, &["cluster", "status"], |status| {
+        dev.until("leases use the new profile", SOON, &["cluster", "status"], |status| {
             let lease =
                 |node: &Value| node["lease_ms_left"].as_i64().is_some_and(|ms| lease_ms.contains(&ms));
             let master = |node: &Value| node["name"] == status["master"];

@@ -1,4 +1,4 @@
-//! What a released version stored and answered is there with today's program.
+//! Compatibility with released versions: the current version must open their data and keep their API fields.
 
 mod format_2;
 #[path = "../../releases/held.rs"]
@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// Counts and sums over what release 0.1.0 had in the folder. Rows that came later are left out.
+/// Table, columns, condition, and the row count and checksum in the data directory of release 0.1.0. The
+/// conditions exclude rows that are added later.
 const ROWS: [(&str, &str, &str, &str); 7] = [
     ("tagent", "id_agent, name, alias, address, id_group, `interval`, os_version", "1", "73 165907669007"),
     (
@@ -37,14 +38,14 @@ const ROWS: [(&str, &str, &str, &str); 7] = [
     ("tgroup", "id_group, name, parent", "1", "8 13305275767"),
 ];
 
-/// Answers whose fields programs read.
+/// API routes whose response fields clients depend on.
 const ANSWERS: [&str; 7] = ["agents", "modules", "events", "checks", "ledger", "keep", "database"];
 
 #[test]
 fn a_released_folder_opens_whole_and_answers_have_their_fields() {
     let dev = Dev::of_release("bc04eba");
     dev.run(&["dev", "up", "--detach"]);
-    // The purge, which begins a minute later, would delete what is old by now.
+    // Disable retention, because the purge that starts a minute later would delete data that is old by now.
     dev.run(&["database", "keep", "--samples", "0", "--texts", "0", "--events", "0"]);
     for (table, columns, which, released) in ROWS {
         assert_eq!(asked(&dev, "gate", &summed("elpis", table, columns, which)), released, "{table}");
@@ -54,8 +55,8 @@ fn a_released_folder_opens_whole_and_answers_have_their_fields() {
         agents.as_array().unwrap().len() == 74 && agents.to_string().contains(AGENT_NAME)
     });
 
-    // The accounts of its servers may do what today's need, also in tables that are new.
-    // They get the right to them a moment after the start.
+    // The existing service accounts must get the privileges that the current services need, including on new
+    // tables. These are granted shortly after the start.
     let begin = Instant::now();
     for number in 1.. {
         let file = dev.dir().join(format!("odd.{number}.data"));
@@ -69,33 +70,34 @@ fn a_released_folder_opens_whole_and_answers_have_their_fields() {
         if known && dev.json(&["agent", "show", "odd"])["not_understood"][0]["module"] == "m" {
             break;
         }
-        assert!(begin.elapsed() < SOON, "what is not understood in a file is not stored");
+        assert!(begin.elapsed() < SOON, "the report's unrecognized fields were not stored");
         std::thread::sleep(Duration::from_millis(200));
     }
 
-    // Some are told when something was measured.
+    // Some fields appear only once the node has measured something.
     let begin = Instant::now();
     loop {
         let gone = held::gone("releases/fields.txt", &answers(&dev));
         if gone.is_empty() {
             break;
         }
-        assert!(begin.elapsed() < SOON, "released, and gone:\n{}", gone.join("\n"));
+        assert!(begin.elapsed() < SOON, "released fields are missing:\n{}", gone.join("\n"));
         std::thread::sleep(Duration::from_millis(500));
     }
 
-    // The worker came later, with an account of its own. It has the job that the data server had.
+    // The worker was added in a later version and has its own account. It takes over the purge job from the
+    // data server.
     let jobs = ["job", "list"];
     let purge = |jobs: &Value| jobs.as_array()?.iter().find(|job| job["name"] == "purge").cloned();
-    dev.until("the worker has the purge", SOON, &jobs, |jobs| purge(jobs).is_some());
+    dev.until("the worker has the purge job", SOON, &jobs, |jobs| purge(jobs).is_some());
     dev.run(&["job", "run", "purge"]);
-    dev.until("it has run", SOON, &jobs, |jobs| purge(jobs).is_some_and(|job| job["state"] == "done"));
+    dev.until("the purge job has run", SOON, &jobs, |jobs| purge(jobs).is_some_and(|job| job["state"] == "done"));
     let (done, said) = dev.command(&["job", "run", "cleaning"]);
     assert!(!done && said.contains("there is no job cleaning; jobs are "), "{said}");
     old_samples_move(&dev);
 }
 
-/// To a history database, where they are read as before.
+/// Archives old samples to a history database, and checks that the API returns them as before.
 fn old_samples_move(dev: &Dev) {
     let (table, columns, which, released) = ROWS[2];
     let most = format!(
@@ -109,18 +111,19 @@ fn old_samples_move(dev: &Dev) {
         dev.run(&["job", "run", "history"]);
         dev.until(what, SOON * 4, &["history", "status"], good);
     };
-    moves("they are copied", |said| said["copied_until"] != 0);
-    // As if that was long ago.
+    moves("the samples are copied", |said| said["copied_until"] != 0);
+    // Pretend that the copy was made long ago.
     let later =
         "UPDATE elpis.tjob_memory SET value=JSON_SET(value, '$.numbers.ended', 1) WHERE name='history'";
     asked(dev, "gate", later);
-    moves("they leave the main database", |said| said["deleted"] == said["rows"]);
+    moves("the samples are deleted from the main database", |said| said["deleted"] == said["rows"]);
     assert_eq!(asked(dev, "gate", &format!("SELECT COUNT(*) FROM elpis.{table} WHERE {which}")), "0");
     assert_eq!(asked(dev, "history/gate", &summed("history", table, columns, which)), released);
-    // A console may go by the settings of before for ten seconds; by itself nothing leaves that early.
+    // A console may use its cached settings for ten seconds. In normal operation no rows are deleted that
+    // soon.
     let begin = Instant::now();
     while answer(dev, &path) != before {
-        assert!(begin.elapsed() < SOON, "they are not read as before: {}", answer(dev, &path));
+        assert!(begin.elapsed() < SOON, "the API returns different samples than before: {}", answer(dev, &path));
         std::thread::sleep(Duration::from_millis(200));
     }
 }
@@ -131,7 +134,7 @@ fn summed(database: &str, table: &str, columns: &str, which: &str) -> String {
     )
 }
 
-/// What a server of the first node answers.
+/// Runs SQL on a database server of the first node and returns the output.
 fn asked(dev: &Dev, gate: &str, sql: &str) -> String {
     let mut client = Command::new("mariadb");
     client.args(["--no-defaults", "-N", "-B", "-e", sql, "-S"]);
@@ -146,7 +149,7 @@ fn answer(dev: &Dev, path: &str) -> Value {
     runtime.block_on(elpis_node_api::request::<Value>(&socket, Method::GET, path, None::<&()>)).unwrap()
 }
 
-/// Fields of what it answers now.
+/// Returns the fields of the current responses.
 fn answers(dev: &Dev) -> BTreeSet<String> {
     let mut now = BTreeSet::new();
     for name in ANSWERS {
@@ -157,7 +160,7 @@ fn answers(dev: &Dev) -> BTreeSet<String> {
     now
 }
 
-/// A line for each field: "/api/v1/agents [] name".
+/// Collects one line per field, such as "/api/v1/agents [] name".
 fn fields(value: &Value, path: &str, into: &mut BTreeSet<String>) {
     match value {
         Value::Array(all) => all.iter().for_each(|one| fields(one, &format!("{path} []"), into)),
@@ -173,7 +176,7 @@ fn fields(value: &Value, path: &str, into: &mut BTreeSet<String>) {
 }
 
 impl Dev {
-    /// The folder of a cluster that a released version made; nothing runs yet.
+    /// Unpacks the cluster directory that a released version created, without starting anything.
     fn of_release(commit: &str) -> Dev {
         let dev = Dev::empty();
         let archive = root().join(format!("tests/releases/{commit}.tar.zst"));

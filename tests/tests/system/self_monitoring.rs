@@ -1,4 +1,5 @@
-//! Failures of the cluster itself are notified: real processes, the default alert rules, and a webhook that records.
+//! Notifications about failures of the cluster itself, with real processes, the default alert rules and a
+//! recording webhook receiver.
 
 use crate::support::dev::{Dev, node};
 use crate::support::recorder::Recorder;
@@ -50,7 +51,8 @@ fn module<'a>(modules: &'a Value, name: &str) -> Option<&'a Value> {
     rows(modules).iter().find(|module| module["name"] == name)
 }
 
-/// Each alert that the webhook has received: whether it is a resolve, and its module or else the notification's title.
+/// Returns each alert that the webhook has received: whether it is a resolve, and its module or else the
+/// notification's title.
 fn alerts(webhook: &Recorder) -> Vec<(bool, String)> {
     let of_notification = |body: String| {
         let body: Value = serde_json::from_str(&body).unwrap();
@@ -76,7 +78,7 @@ fn outages(dev: &Dev) -> Vec<Value> {
         .collect()
 }
 
-/// The HTTP response from a local socket; empty if nothing listens there.
+/// Returns the HTTP response from a local socket, or an empty string if nothing is listening.
 fn get(dev: &Dev, socket: &str, path: &str) -> String {
     let Ok(mut socket) = UnixStream::connect(dev.dir().join(socket)) else { return String::new() };
     write!(socket, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
@@ -89,7 +91,8 @@ fn healthz(dev: &Dev, node: &str) -> String {
     get(dev, &format!("{node}/run/api.sock"), "/healthz")
 }
 
-/// Whether the node's local copy has the webhook. Its node daemon decrypts the copy for the worker's user.
+/// Returns whether the node's local copy of the channels contains the webhook. The node daemon decrypts the
+/// copy for the worker's user.
 fn has_stored_channels(dev: &Dev, node: &str) -> bool {
     get(dev, &format!("{node}/run/node.sock"), "/v1/worker-state").contains("secret-path")
 }
@@ -117,7 +120,7 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
         &dev.env("ELPIS_TENTACLE_1"),
         &forged.display().to_string(),
     ]);
-    dev.until("it is refused", SOON, &["event", "list"], |events| events.to_string().contains("is reserved"));
+    dev.until("the forged report is rejected", SOON, &["event", "list"], |events| events.to_string().contains("is reserved"));
     let lag = module(&dev.json(&MODULES), "Node n1: check lag").unwrap()["id"].to_string();
     assert!(!dev.run(&["config", "export"]).contains(AGENT));
     dev.run(&["module", "set", "Node n1: check lag", "--agent", AGENT, "--critical", "777.."]);
@@ -127,7 +130,7 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
     std::fs::write(&file, export).unwrap();
     dev.run(&["config", "apply", &file.display().to_string()]);
 
-    // The node that runs self-monitoring, so that the job has to fail over first.
+    // Kill the node that runs self-monitoring, so that the job has to fail over first.
     let victim = dev.json(&["cluster", "status"])["jobs"]["events"].as_str().unwrap().to_owned();
     let name = format!("Node {victim}");
     dev.run(&["dev", "kill", &victim]);
@@ -146,7 +149,7 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
     until_healthy(&dev);
     dev.wait("the recovery is notified", SOON, || webhook.kept().len() > 1);
     assert_eq!(alerts(&webhook), [(false, name.clone()), (true, name)]);
-    assert_eq!(outages(&dev), Vec::<Value>::new(), "a failover is no outage");
+    assert_eq!(outages(&dev), Vec::<Value>::new(), "a failover must not count as an outage");
     assert!(module(&dev.json(&MODULES), "forged").is_none());
     assert!(dev.run(&["module", "show", &lag]).contains("777"));
 }
@@ -166,8 +169,8 @@ fn a_node_without_quorum_notifies_once_even_across_restarts() {
     let killed = Instant::now();
     dev.wait("/healthz fails", Duration::from_secs(15), || healthz(&dev, "n2").starts_with("HTTP/1.1 503"));
     eprintln!("quorum lost: /healthz is 503 after {:.1?}", killed.elapsed());
-    dev.wait("it gives the reason", SOON, || healthz(&dev, "n2").contains("no quorum"));
-    dev.wait("so does the problem list", SOON, || dev.command(&PROBLEMS).1.contains("no quorum"));
+    dev.wait("/healthz gives the reason", SOON, || healthz(&dev, "n2").contains("no quorum"));
+    dev.wait("the problem list gives the reason", SOON, || dev.command(&PROBLEMS).1.contains("no quorum"));
     assert_problems_are_unknown(&dev);
     let trigger = "n2 has lost quorum; monitoring may have stopped";
     dev.wait("the outage is notified", Duration::from_secs(60) - killed.elapsed(), || {

@@ -1,4 +1,4 @@
-//! What systemd hears of a service, through a socket of ours in the place of its own.
+//! The notifications that a service sends to systemd, received on a test socket in place of systemd's.
 
 use crate::support::dev;
 use std::io::Write;
@@ -21,8 +21,8 @@ fn systemd_hears_how_a_service_gets_on() {
     let program = dev::program();
     let library = b"libsystemd.so";
     if !std::fs::read(&program).unwrap().windows(library.len()).any(|part| part == library) {
-        // Not println: what a test that passes prints is not shown.
-        return writeln!(std::io::stderr(), "skipped: the program is built without --features elpis/systemd")
+        // Not println, because the output of a passing test is not shown.
+        return writeln!(std::io::stderr(), "skipped: the program was built without --features elpis/systemd")
             .unwrap();
     }
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Clusters, packages and clients that the tests share.
+//! Clusters, packages and clients shared by the tests.
 
 use std::path::PathBuf;
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -19,8 +19,8 @@ pub(crate) mod trust;
 pub(crate) mod web;
 pub(crate) mod writers;
 
-/// The repository. Tests run in the folder of their crate; a path that is compiled in would be the one of the checkout
-/// that was built, which may be another one.
+/// Returns the repository root. Tests run in their crate's directory. A compiled-in path would point to the
+/// checkout that built the test, which may be a different one.
 pub(crate) fn root() -> PathBuf {
     std::fs::canonicalize("..").unwrap()
 }
@@ -28,11 +28,12 @@ pub(crate) fn root() -> PathBuf {
 static BUSY: Mutex<bool> = Mutex::new(false);
 static FREE: Condvar = Condvar::new();
 
-/// The right to start a cluster or an emulated machine: two at once make each other late, and namespaces have names.
-/// No guard of a mutex: a test may end on another thread than it began on.
+/// Exclusive permission to start a cluster or an emulated machine. Two at once would slow each other down,
+/// and their network namespace names would collide. This is not a `MutexGuard` because a test may end on a
+/// different thread than it started on.
 pub(crate) struct Turn(());
 
-/// Waits for it.
+/// Waits for the lock and acquires it.
 pub(crate) fn turn() -> Turn {
     let busy = BUSY.lock().unwrap_or_else(PoisonError::into_inner);
     *FREE.wait_while(busy, |busy| *busy).unwrap_or_else(PoisonError::into_inner) = true;

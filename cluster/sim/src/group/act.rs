@@ -1,11 +1,12 @@
-//! What a supervisor sees and does, on the twin of its server.
+//! A supervisor's observations and actions on its MariaDB model.
 
 use super::{OWN, Sim, id, place};
 use crate::mariadb::{Outcome, Role};
 use elpis_cluster::database::{Action, Local, supervise};
 use elpis_cluster::planted;
 
-/// `server_id` under which a server writes nothing; an epoch's own transactions carry the epoch.
+/// Returns the `server_id` of a replica, under which nothing is written. A primary's transactions use the
+/// epoch as their id.
 fn replica_id(node: usize) -> u32 {
     (1 << 31) + u32::try_from(node).unwrap_or(0)
 }
@@ -37,7 +38,7 @@ impl Sim {
         }
     }
 
-    /// The supervisor does one thing.
+    /// Lets the supervisor take one action.
     pub(super) fn supervise(&mut self, node: usize) {
         if !self.nodes[node].up {
             return;
@@ -74,7 +75,7 @@ impl Sim {
                 self.servers.start(node, role, replica_id(node));
             }
             Action::Kill => self.servers.kill(node),
-            Action::Install => self.violation(&format!("node {} makes a first copy", id(node))),
+            Action::Install => self.violation(&format!("node {} unexpectedly initializes a new database", id(node))),
             Action::StopIo if planted::on("stop-slave-before-promotion") => {
                 self.servers.stop_slave(node);
                 self.servers.start_sql(node);
@@ -114,14 +115,14 @@ impl Sim {
             }
             Action::Open { epoch } => {
                 if self.nodes[node].memory.fenced != Some(epoch) {
-                    self.violation(&format!("node {} opens epoch {epoch} before its fence stands", id(node)));
+                    self.violation(&format!("node {} opened epoch {epoch} before its fence was committed", id(node)));
                 }
                 if !self.servers.set_read_only(node, false) {
                     return;
                 }
                 self.nodes[node].memory.leading = Some(epoch);
                 if epoch == self.group.epoch && id(node) == self.group.primary {
-                    self.nothing_lost("at its opening");
+                    self.nothing_lost("at the start");
                 }
             }
             Action::Close => {
@@ -152,7 +153,7 @@ impl Sim {
             let epoch = self.group.epoch;
             let primary = self.group.primary;
             self.violation(&format!(
-                "acknowledged rows {lost:?} are not on node {primary} {when} of epoch {epoch}"
+                "acknowledged rows {lost:?} are missing on node {primary} {when} of epoch {epoch}"
             ));
         }
     }

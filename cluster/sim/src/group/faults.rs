@@ -1,9 +1,9 @@
-//! What goes wrong, and how it ends.
+//! Fault injection and recovery for the database group simulator.
 
 use super::{NODES, Node, Sim, id};
 use elpis_cluster::database::{Entry, Memory, Planner, Room};
 
-/// Time in which a new primary falls that does not live long.
+/// Maximum time until a short-lived new primary crashes.
 const FALLS_WITHIN_MS: u64 = 1_500;
 
 impl Sim {
@@ -14,14 +14,14 @@ impl Sim {
             self.term += 1;
             self.reports.clear();
             self.told.clear();
-            self.note(|| format!("node {} leads term {}", id(node), self.term));
+            self.note(|| format!("node {} is the leader of term {}", id(node), self.term));
         }
     }
 
     pub(super) fn fault(&mut self) {
         let node = self.any();
         let kind = self.rng.between(0, 18);
-        self.note(|| format!("fault {kind} of node {}", id(node)));
+        self.note(|| format!("fault {kind} on node {}", id(node)));
         match kind {
             0 | 1 => self.servers.kill(node),
             2 => self.servers.terminate(node),
@@ -32,7 +32,7 @@ impl Sim {
             }
             7 | 8 => self.back(),
             9 => {
-                // Sooner or later its session is over.
+                // The session of a dead node expires eventually.
                 for node in 0..NODES {
                     self.nodes[node].live = self.nodes[node].up;
                 }
@@ -46,7 +46,7 @@ impl Sim {
             11 => self.heal_links(),
             12 => self.depose(),
             14 | 15 => {
-                // Somebody wants another primary.
+                // An operator requests a switchover.
                 let epoch = self.group.epoch + 1;
                 if self.group.heirs().contains(&id(node)) {
                     let ordered = self.group.apply(&Entry::FailoverStart { epoch, prefer: Some(id(node)) });
@@ -60,7 +60,8 @@ impl Sim {
             }
             _ => {
                 if self.nodes[node].up {
-                    // The supervisor alone: it forgets, its server goes on.
+                    // Only the supervisor restarts. It loses its in-memory state while its server keeps
+                    // running.
                     self.forget(node);
                 }
             }
@@ -70,7 +71,7 @@ impl Sim {
         }
     }
 
-    /// One new primary in four does not live long.
+    /// Schedules a crash for one in four new primaries.
     pub(super) fn may_fall(&mut self, node: usize) {
         if !self.calm && self.rng.chance(25) {
             let after = self.rng.between(0, FALLS_WITHIN_MS);
@@ -78,12 +79,13 @@ impl Sim {
         }
     }
 
-    /// With its machine, and its session is over at once: a server alone that falls before its fence was acknowledged is
-    /// started again, and once that was everybody has all rows.
+    /// Crashes the new primary when that is due. The whole machine fails and its session expires immediately,
+    /// because a server that crashes alone before its fence is acknowledged is simply restarted, and after
+    /// the acknowledgement every node has all rows.
     pub(super) fn fall(&mut self) {
         let Some((_, node)) = self.falls.take_if(|(at_ms, _)| *at_ms <= self.now_ms) else { return };
         if self.lose_machine(node) {
-            self.note(|| format!("the new primary {} is lost", id(node)));
+            self.note(|| format!("new primary {} crashed", id(node)));
             self.nodes[node].live = false;
         }
         while !self.nodes[self.leader].up {
@@ -91,7 +93,7 @@ impl Sim {
         }
     }
 
-    /// The whole machine; one at a time, so that a majority stays.
+    /// Crashes a whole machine. Only one is down at a time, so that the quorum is preserved.
     fn lose_machine(&mut self, node: usize) -> bool {
         let all = (0..NODES).all(|one| self.nodes[one].up);
         if all {
@@ -102,7 +104,7 @@ impl Sim {
         all
     }
 
-    /// A supervisor ends and starts: what it kept on disk stays.
+    /// Restarts a supervisor, keeping only its persisted state.
     fn forget(&mut self, node: usize) {
         let Node { instance, newest, room, ref memory, .. } = self.nodes[node];
         let memory = Memory {

@@ -1,10 +1,10 @@
-//! What flows between servers, and the statements that let it.
+//! Replication between the model servers, and the statements that control it.
 
 use super::{Servers, Stopped};
 
 impl Servers {
-    /// `STOP SLAVE`, for a former primary `SET GLOBAL gtid_slave_pos=@@gtid_binlog_pos`, `CHANGE MASTER TO …,
-    /// MASTER_USE_GTID=slave_pos`, `START SLAVE`.
+    /// Runs `STOP SLAVE`, then `SET GLOBAL gtid_slave_pos=@@gtid_binlog_pos` for a former primary, `CHANGE
+    /// MASTER TO …, MASTER_USE_GTID=slave_pos` and `START SLAVE`.
     pub fn follow(&mut self, server: usize, source: usize, demote: bool) {
         self.stop_slave(server);
         let one = &mut self.all[server];
@@ -18,7 +18,8 @@ impl Servers {
         self.start_slave(server);
     }
 
-    /// `START SLAVE`. When neither thread runs, what was received and not applied is thrown away.
+    /// Runs `START SLAVE`. If both threads were stopped, transactions that were received but not applied are
+    /// discarded.
     pub fn start_slave(&mut self, server: usize) {
         self.start_sql(server);
         self.start_io(server);
@@ -32,7 +33,7 @@ impl Servers {
         }
     }
 
-    /// `START SLAVE SQL_THREAD`.
+    /// Runs `START SLAVE SQL_THREAD`.
     pub fn start_sql(&mut self, server: usize) {
         if self.all[server].answers() && self.all[server].source.is_some() {
             self.both_stand(server);
@@ -40,7 +41,7 @@ impl Servers {
         }
     }
 
-    /// `START SLAVE IO_THREAD`.
+    /// Runs `START SLAVE IO_THREAD`.
     pub fn start_io(&mut self, server: usize) {
         if self.all[server].answers() && self.all[server].source.is_some() {
             self.both_stand(server);
@@ -49,27 +50,27 @@ impl Servers {
         }
     }
 
-    /// `STOP SLAVE IO_THREAD`.
+    /// Runs `STOP SLAVE IO_THREAD`.
     pub fn stop_io(&mut self, server: usize) {
         if self.all[server].answers() {
             (self.all[server].io, self.all[server].acks) = (false, false);
         }
     }
 
-    /// `STOP SLAVE SQL_THREAD`.
+    /// Runs `STOP SLAVE SQL_THREAD`.
     pub fn stop_sql(&mut self, server: usize) {
         if self.all[server].answers() {
             self.all[server].sql = false;
         }
     }
 
-    /// `STOP SLAVE`.
+    /// Runs `STOP SLAVE`.
     pub fn stop_slave(&mut self, server: usize) {
         self.stop_io(server);
         self.stop_sql(server);
     }
 
-    /// `RESET SLAVE ALL`, after `STOP SLAVE`.
+    /// Runs `RESET SLAVE ALL`, which requires a preceding `STOP SLAVE`.
     pub fn reset_slave(&mut self, server: usize) {
         let one = &mut self.all[server];
         if one.answers() && !one.io && !one.sql {
@@ -78,7 +79,7 @@ impl Servers {
         }
     }
 
-    /// Whether the source sends to it.
+    /// Returns whether the replica is connected to its source.
     #[must_use]
     pub fn connected(&self, server: usize) -> bool {
         let Some(source) = self.all[server].source else { return false };
@@ -87,7 +88,7 @@ impl Servers {
         runs && !self.cut.contains(&link) && !self.refused.contains(&(source, server))
     }
 
-    /// The IO thread takes the next transaction; `false` = there is none that it can take.
+    /// Lets the IO thread receive the next transaction. Returns `false` if none is available.
     pub fn receive(&mut self, server: usize) -> bool {
         let Some(source) = self.all[server].source.filter(|_| self.connected(server)) else {
             self.all[server].looked_at = false;
@@ -114,7 +115,7 @@ impl Servers {
         let upto = from.binlog.iter().position(|one| *one == event).map_or(0, |at| at + 1);
         let one = &mut self.all[server];
         one.io_pos = event.seq;
-        // Its own transactions are skipped, unless it is semi-synchronous and strict.
+        // A replica skips transactions with its own id, unless it is semi-synchronous and strict.
         if event.server != one.id || (one.semi_slave && one.strict) {
             one.relay.push_back(event);
         }
@@ -124,7 +125,7 @@ impl Servers {
         true
     }
 
-    /// The SQL thread applies the next transaction; `false` = there is none.
+    /// Lets the SQL thread apply the next transaction. Returns `false` if there is none.
     pub fn apply(&mut self, server: usize) -> bool {
         let one = &mut self.all[server];
         if !one.answers() || !one.sql {
@@ -142,7 +143,7 @@ impl Servers {
         true
     }
 
-    /// Replication goes on until nothing moves, and a while longer.
+    /// Runs replication until it makes no more progress, then flushes the engine logs.
     pub fn settle(&mut self) {
         let count = self.all.len();
         while (0..count).any(|server| self.receive(server) | self.apply(server)) {}

@@ -1,5 +1,5 @@
-//! The database group, 150 seeds. A failure prints its seed; `cargo run -p elpis-sim --release --example sim --
-//! --database --seed n --verbose` prints what happens in it.
+//! Runs 150 seeds of the database group simulator. A failure prints its seed, and `cargo run -p elpis-sim
+//! --release --example sim -- --database --seed n --verbose` prints its trace.
 
 use elpis_sim::group::{Report, run};
 
@@ -14,7 +14,8 @@ fn nothing_acknowledged_is_ever_lost() {
     let (epochs, promotions) = (sum(|report| report.epochs), sum(|report| report.promotions));
     let (rebuilt, acknowledged) = (sum(|report| report.rebuilt), sum(|report| report.acknowledged as u64));
     println!(
-        "{epochs} epochs, {promotions} promotions, {rebuilt} copies made anew, {acknowledged} rows acknowledged"
+        "{epochs} epochs, {promotions} promotions, {rebuilt} replicas rebuilt, {acknowledged} rows \
+         acknowledged"
     );
     assert!(
         failed.is_empty(),
@@ -22,5 +23,5 @@ fn nothing_acknowledged_is_ever_lost() {
         failed.len(),
         failed[..failed.len().min(5)].join("\n")
     );
-    assert!(promotions > SEEDS && rebuilt > 0, "the seeds fail nothing over");
+    assert!(promotions > SEEDS && rebuilt > 0, "the seeds cause too few failovers or no rebuild");
 }

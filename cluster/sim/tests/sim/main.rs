@@ -1,5 +1,5 @@
-//! The simulator's seeds, and its MariaDB against the real one.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a test says what broke by panicking
+//! Runs the simulator's seeds, and compares its MariaDB model with real servers.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // tests report failures by panicking
 
 mod group;
 mod mariadb;

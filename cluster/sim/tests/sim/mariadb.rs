@@ -1,5 +1,6 @@
-//! The MariaDB of the simulator against MariaDB: the same scripts on both, and the same answers. What they show is what
-//! the failover is built on; before another series of MariaDB is used they run on that.
+//! Compares the simulator's MariaDB model with real servers: the same scripts must give the same results on
+//! both. Failover relies on the behaviour shown here, so run these scripts before moving to another MariaDB
+//! release series.
 
 mod real;
 mod scripts;
@@ -7,7 +8,7 @@ mod twin;
 
 use scripts::{SCRIPTS, Trio};
 
-/// Trios at work at once: they wait more than they work.
+/// Number of three-server groups that run in parallel. They mostly wait.
 const TRIOS: usize = 3;
 
 #[test]
@@ -15,7 +16,7 @@ fn the_twin_answers_as_the_servers_do() {
     let first = match real::Real::new() {
         Ok(real) => real,
         Err(why) => {
-            println!("SKIPPED the_twin_answers_as_the_servers_do: {why}");
+            println!("SKIPPED model_matches_real_servers: {why}");
             return;
         }
     };
@@ -32,7 +33,7 @@ fn the_twin_answers_as_the_servers_do() {
                     assert_eq!(
                         twin.seen(),
                         real.seen(),
-                        "{name}: the twin on the left, MariaDB on the right"
+                        "{name}: model on the left, MariaDB on the right"
                     );
                     println!("{name}: {}", real.seen().join("; "));
                 }

@@ -1,5 +1,5 @@
-//! The simulator, 300 seeds at least. A failure prints its seed; `ELPIS_SIM_SEED=n` runs that one alone, and
-//! `cargo run -p elpis-sim --release --example sim -- --seed n` prints what happens in it.
+//! Runs at least 300 simulator seeds. A failure prints its seed. `ELPIS_SIM_SEED=n` runs only that seed, and
+//! `cargo run -p elpis-sim --release --example sim -- --seed n` prints its results.
 
 const SEEDS: u64 = 300;
 

@@ -1,4 +1,4 @@
-//! A machine's console and API, as a person or a program meets them.
+//! Client for a guest's console and API.
 
 use crate::boot::SOON;
 use crate::boot::guest::Guest;
@@ -7,34 +7,34 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Hashing a password takes seconds in emulation.
+/// Sign-in timeout. Hashing a password takes seconds under emulation.
 const SIGN_IN: Duration = Duration::from_secs(120);
-/// What the tests change the first password to.
+/// The password that tests set in place of the initial one.
 pub(crate) const CHOSEN: &str = "correct-horse-battery";
 
-/// A session of the console, as curl keeps it.
+/// A console session, stored in curl's cookie jar.
 pub(crate) struct Api<'a> {
     guest: &'a Guest,
     csrf: String,
 }
 
 impl Api<'_> {
-    /// With the password that one's screen shows, through another's console: it must be changed first, and the screen
-    /// forgets it.
+    /// Signs in on `guest` with the initial password shown on the screen of `screen_guest`. Checks that the
+    /// password must be changed first, and that the screen then stops showing it.
     pub(crate) fn first<'a>(shown: &Guest, guest: &'a Guest) -> Api<'a> {
         let password = shown.until_word("admin, password ", SOON);
         let api = Api::sign_in(guest, &password);
         let refused = api.get("/api/v1/modules");
         assert!(refused["error"].as_str().is_some_and(|text| text.contains("must be changed")), "{refused}");
         api.choose(&password);
-        shown.until("the screen forgets it", SOON, || !shown.screen().contains("admin, password "));
+        shown.until("the initial password disappears from the screen", SOON, || !shown.screen().contains("admin, password "));
         api
     }
 
-    /// Changes the first password to [`CHOSEN`].
+    /// Changes the initial password to [`NEW_PASSWORD`].
     pub(crate) fn choose(&self, first: &str) {
         let body = json!({ "current": first, "new": CHOSEN });
-        self.guest.until("the first password is changed", SIGN_IN, || {
+        self.guest.until("the initial password is changed", SIGN_IN, || {
             self.send("/api/v1/password", &body);
             self.get("/api/v1/session")["must_change_password"] == false
         });
@@ -50,18 +50,18 @@ impl Api<'_> {
             &format!("password={password}"),
         ];
         let mut api = Api { guest, csrf: String::new() };
-        // A console that has just started may ask to be asked again.
+        // A console that has just started may ask the client to retry.
         let mut said = String::new();
         let begin = Instant::now();
         while !api.get("/api/v1/session")["csrf"].is_string() {
-            assert!(begin.elapsed() < SIGN_IN, "no session; the console said {}", said);
+            assert!(begin.elapsed() < SIGN_IN, "no session; the console responded {}", said);
             said = api.curl("/sign-in", &form);
         }
         api.csrf = api.get("/api/v1/session")["csrf"].as_str().unwrap().to_owned();
         api
     }
 
-    /// SHA-256 of the certificate that whoever connects gets, as OpenSSL writes it.
+    /// Returns the SHA-256 fingerprint of the certificate that clients receive, in OpenSSL's format.
     pub(crate) fn certificate(&self) -> String {
         let at = self.guest.console;
         let order = format!(
@@ -76,7 +76,7 @@ impl Api<'_> {
         serde_json::from_str(&self.curl(path, &[])).unwrap_or(Value::Null)
     }
 
-    /// Whether a module has a value that begins so.
+    /// Returns whether a module's value starts with `value`.
     pub(crate) fn has(&self, name: &str, value: &str) -> bool {
         let modules = self.get("/api/v1/modules");
         let rows = modules.as_array().cloned().unwrap_or_default();
@@ -84,17 +84,17 @@ impl Api<'_> {
             .any(|row| row["name"] == name && row["value"].as_str().is_some_and(|v| v.starts_with(value)))
     }
 
-    /// A module's value; 0 = none.
+    /// Returns a module's value, or 0 if it has none.
     pub(crate) fn number(&self, name: &str) -> u32 {
         let modules = self.get("/api/v1/modules");
         let rows = modules.as_array().cloned().unwrap_or_default();
         let row = rows.iter().find(|row| row["name"] == name);
         let value = row.and_then(|row| row["value"].as_str()?.parse::<f64>().ok()).unwrap_or(0.0);
-        // A whole number that this test sent.
+        // The tests send only integers.
         format!("{value:.0}").parse().unwrap_or(0)
     }
 
-    /// Whether each number from 1 to `last` is among a module's samples of the last day.
+    /// Returns whether a module's samples of the last day contain every number from 1 to `last`.
     pub(crate) fn has_counted(&self, name: &str, last: u32) -> bool {
         let modules = self.get("/api/v1/modules");
         let row = modules.as_array().and_then(|rows| rows.iter().find(|row| row["name"] == name));
@@ -103,7 +103,7 @@ impl Api<'_> {
         (1..=last).all(|number| points.iter().any(|point| point["min"] == f64::from(number)))
     }
 
-    /// When a module ran last, Unix seconds; 0 = never.
+    /// Returns the time of a module's last run in Unix seconds, or 0 if it has never run.
     pub(crate) fn ran(&self, name: &str) -> i64 {
         let modules = self.get("/api/v1/modules");
         let rows = modules.as_array().cloned().unwrap_or_default();
@@ -111,22 +111,22 @@ impl Api<'_> {
         row.and_then(|row| row["timestamp"].as_i64()).unwrap_or(0)
     }
 
-    /// Sends an order until it is taken: emulated, a console may be late with its first ones.
+    /// Retries a POST request until it succeeds. Under emulation, a console's first requests may time out.
     pub(crate) fn post(&self, path: &str, body: &Value) -> Value {
         let mut answer = Value::Null;
-        self.guest.until(&format!("{path} is taken"), SOON, || {
+        self.guest.until(&format!("POST {path} succeeds"), SOON, || {
             let said = serde_json::from_str::<Value>(&self.send(path, body));
-            answer = said.unwrap_or_else(|_| json!({ "error": "no answer" }));
+            answer = said.unwrap_or_else(|_| json!({ "error": "no response" }));
             answer["error"].is_null()
         });
         answer
     }
 
-    /// Sends a file.
+    /// Uploads a file.
     pub(crate) fn put(&self, path: &str, file: &Path) -> Value {
         let (token, file) = (format!("X-CSRF-Token: {}", self.csrf), file.display().to_string());
         let text = self.curl(path, &["-H", &token, "--max-time", "900", "--upload-file", &file]);
-        serde_json::from_str(&text).unwrap_or_else(|_| panic!("{path} answers {text:?}"))
+        serde_json::from_str(&text).unwrap_or_else(|_| panic!("{path} returned {text:?}"))
     }
 
     pub(crate) fn send(&self, path: &str, body: &Value) -> String {

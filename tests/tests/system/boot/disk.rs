@@ -1,10 +1,10 @@
-//! Disks and sticks of machines: files, whose parts are read and damaged from outside.
+//! Disk and USB drive images for guests, which tests inspect and corrupt from the host.
 
 use crate::boot::guest::image;
 use std::path::Path;
 use std::process::Command;
 
-/// A disk of a machine: it stays when the machine goes.
+/// A guest's disk image, which outlives the guest.
 pub(crate) struct Disk(pub(crate) tempfile::NamedTempFile);
 
 impl Disk {
@@ -14,7 +14,7 @@ impl Disk {
         Disk(file)
     }
 
-    /// A stick with answers.
+    /// Creates a USB drive with this boot configuration.
     pub(crate) fn stick(answers: &str) -> Disk {
         let file = tempfile::Builder::new().prefix("elpis-stick").tempfile().unwrap();
         let disk = Disk(file);
@@ -30,20 +30,21 @@ impl Disk {
         disk
     }
 
-    /// A copy; holes stay holes.
+    /// Returns a sparse copy of the disk.
     pub(crate) fn copy(&self) -> Disk {
         Disk::of(self.0.path())
     }
 
-    /// A disk that holds what this file does.
+    /// Creates a disk with the contents of a file.
     pub(crate) fn of(file: &Path) -> Disk {
         let copy = Disk::new();
         let done = Command::new("cp").arg("--sparse=always").args([file, copy.0.path()]).status();
-        assert!(done.unwrap().success(), "no copy of a disk");
+        assert!(done.unwrap().success(), "cannot copy the disk");
         copy
     }
 
-    /// The image, one bit of every 64th block of its root turned round; the file system's own tables are as they were.
+    /// Returns the install image with one bit flipped in every 64th block of its root file system. The file
+    /// system's own tables stay intact.
     pub(crate) fn changed_medium() -> Disk {
         let mut bytes = std::fs::read(image("elpis-test.iso")).unwrap();
         let root = (0..bytes.len()).step_by(2048).find(|at| bytes[*at..].starts_with(b"hsqs"));
@@ -56,17 +57,17 @@ impl Disk {
         Disk(file)
     }
 
-    /// Writes over the first megabyte of this slot, 0 or 1.
+    /// Overwrites the first megabyte of slot 0 or 1.
     pub(crate) fn damage(&self, slot: u64) {
         use std::os::unix::fs::FileExt;
-        // Parts begin at whole MiB: 1 of GRUB, 512 of the boot loaders, then the slots.
+        // Partitions start at whole MiB: 1 MiB for GRUB, 512 MiB for the boot loaders, then the slots.
         let begin = (1 + 1 + 512 + slot * 1_024) << 20;
         self.0.as_file().write_all_at(&[0xaa; 1 << 20], begin).unwrap();
     }
 
-    /// Whether a text lies on the parts for the state, as it is.
+    /// Returns whether the state partitions contain this text unencrypted.
     pub(crate) fn state_shows(&self, text: &str) -> bool {
-        // Behind GRUB, the boot loaders and both slots.
+        // Skip GRUB, the boot loaders and both slots.
         let begin = (1_u64 + 1 + 512 + 2 * 1_024) << 20;
         let mut state = std::fs::File::open(self.0.path()).unwrap();
         std::io::Seek::seek(&mut state, std::io::SeekFrom::Start(begin)).unwrap();
@@ -76,17 +77,17 @@ impl Disk {
         searched.success()
     }
 
-    /// Names of the kernel images for UEFI.
+    /// Lists the UEFI kernel images.
     pub(crate) fn versions(&self) -> String {
         self.boot_part("mdir", &["-b", "::/EFI/Linux"])
     }
 
-    /// Takes a kernel image for UEFI away, so that an older one starts; the answer gives it back.
+    /// Removes a UEFI kernel image so that an older one boots. The returned closure restores it.
     pub(crate) fn without(&self, name: &str) -> impl FnOnce() {
         let kept = tempfile::NamedTempFile::new().unwrap();
         let (file, entry) = (kept.path().display().to_string(), format!("::/EFI/Linux/{name}"));
         self.boot_part("mcopy", &["-o", &entry, &file]);
-        assert!(std::fs::metadata(&file).unwrap().len() > 1 << 20, "there is no {name}: {}", self.versions());
+        assert!(std::fs::metadata(&file).unwrap().len() > 1 << 20, "{name} does not exist: {}", self.versions());
         self.boot_part("mdel", &[&entry]);
         move || drop(self.boot_part("mcopy", &["-o", &kept.path().display().to_string(), &entry]))
     }

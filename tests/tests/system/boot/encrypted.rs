@@ -1,4 +1,5 @@
-//! The state is encrypted: the machine's TPM opens it, or what a person types at the screen.
+//! Disk encryption: the state is unlocked by the machine's TPM, or by a key or passphrase entered on the
+//! screen.
 
 use crate::boot::api::{Api, CHOSEN};
 use crate::boot::disk::Disk;
@@ -8,7 +9,7 @@ use crate::boot::{BOOT, SOON, machine, said, send};
 
 const WORKS: &str = "Working, can lose 0 nodes: add two more";
 const LOCKED: &str = "The disk is locked: press o and type its ";
-/// In names of the database's files.
+/// Text that occurs in the names of the database's files.
 const PLAIN: &str = "tagent_module";
 
 #[test]
@@ -20,7 +21,7 @@ fn an_encrypted_disk_opens_by_its_tpm_and_elsewhere_by_its_recovery_key() {
         .until_off(BOOT * 2);
 
     let guest = Guest::with_tpm(Firmware::Bios, &disk, &tpm, false);
-    said(&guest, "BIOS, an encrypted disk by its TPM", guest.until_screen(WORKS, BOOT));
+    said(&guest, "BIOS, encrypted disk unlocked by the TPM", guest.until_screen(WORKS, BOOT));
     guest.press("k", "k again does it");
     guest.press("k", "This disk's recovery key is ");
     let key = guest.until_word("This disk's recovery key is ", SOON);
@@ -30,8 +31,8 @@ fn an_encrypted_disk_opens_by_its_tpm_and_elsewhere_by_its_recovery_key() {
     let certificate = guest.certificate();
     send(&guest, "0.25");
     drop(guest);
-    assert!(disk.state_shows("LUKS") && !disk.state_shows(PLAIN), "the state can be read");
-    // A TPM takes them for attacks, and this one rests after three.
+    assert!(disk.state_shows("LUKS") && !disk.state_shows(PLAIN), "the state is not encrypted");
+    // A TPM counts power cuts as attacks, and this one locks out after three.
     for _ in 0..4 {
         Guest::with_tpm(Firmware::Bios, &disk, &tpm, false).until_screen("https://", BOOT);
     }
@@ -42,10 +43,10 @@ fn an_encrypted_disk_opens_by_its_tpm_and_elsewhere_by_its_recovery_key() {
     opens(&guest, &key);
     assert_eq!(guest.certificate(), certificate, "the console's certificate");
     let api = Api::sign_in(&guest, CHOSEN);
-    guest.until("what was accepted before the power was cut", SOON * 2, || api.has("load", "0.25"));
+    guest.until("the report accepted before the power cut is stored", SOON * 2, || api.has("load", "0.25"));
 }
 
-/// By what was typed, at the second try.
+/// Unlocks the disk with `key`, after one attempt with a wrong key.
 fn opens(guest: &Guest, key: &str) {
     let before = "Passphrase or recovery key of the disk:";
     guest.press("o", before);
@@ -55,7 +56,7 @@ fn opens(guest: &Guest, key: &str) {
     guest.until_screen(WORKS, BOOT * 2);
 }
 
-/// The policy is that of the firmware's keys, not of the image.
+/// The TPM policy is bound to the firmware's keys, not to the image.
 #[test]
 #[ignore = "6 minutes of emulation: make test-iso"]
 fn an_updated_machine_opens_its_disk_and_one_without_secure_boot_does_not() {
@@ -70,8 +71,8 @@ fn an_updated_machine_opens_its_disk_and_one_without_secure_boot_does_not() {
     drop(guest);
 
     let guest = Guest::with_tpm(firmware, &disk, &tpm, true);
-    said(&guest, "Secure Boot, an encrypted disk by its TPM", guest.until_screen(WORKS, BOOT));
-    // Whoever did not write it down may.
+    said(&guest, "Secure Boot, encrypted disk unlocked by the TPM", guest.until_screen(WORKS, BOOT));
+    // The recovery key can still be shown, in case it was not written down.
     guest.until_screen("this disk's key is still here", SOON);
     guest.press("k", "k again does it");
     guest.press("k", &format!("This disk's recovery key is {key}"));
@@ -90,7 +91,7 @@ fn an_updated_machine_opens_its_disk_and_one_without_secure_boot_does_not() {
     opens(&guest, &key);
     drop(guest);
     let guest = Guest::with_tpm(Firmware::Uefi, &disk, &tpm, false);
-    said(&guest, "UEFI, sealed anew", guest.until_screen(WORKS, BOOT));
+    said(&guest, "UEFI, after resealing", guest.until_screen(WORKS, BOOT));
 }
 
 #[test]

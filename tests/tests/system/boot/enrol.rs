@@ -1,15 +1,17 @@
-//! A firmware's variables with a certificate of ours in place of the vendors': Secure Boot is on, and trusts it alone.
+//! Builds a UEFI variable store with our certificate in place of the vendors', so that Secure Boot is enabled
+//! and trusts only that certificate.
 //!
-//! The store is EDK2's: a volume header, a store header, then variables one after the other, each aligned to four bytes.
+//! The format is EDK2's: a volume header, a store header, then consecutive variables, each aligned to four
+//! bytes.
 
 use std::path::Path;
 
-/// Of EFI_VARIABLE_AUTHENTICATION_2 and of plain variables that are kept.
+/// Attributes of EFI_VARIABLE_AUTHENTICATION_2 variables, and of plain non-volatile variables.
 const AUTHENTICATED: u32 = 0x27;
 const KEPT: u32 = 0x03;
 const STORE_HEADER: usize = 28;
 
-/// GUIDs as they lie in memory.
+/// GUIDs in their in-memory byte order.
 const GLOBAL: &str = "61dfe48bca93d211aa0d00e098032b8c";
 const SECURITY: &str = "cbb219d73a3d9645a3bcdad00e67656f";
 const SECURE_BOOT_ENABLE: &str = "c70ba3f008af564599c4001009c93a44";
@@ -17,12 +19,12 @@ const CUSTOM_MODE: &str = "0cec76c028709943a07271ee5c448b9f";
 const X509: &str = "a159c0a5e494a74a87b5ab155c2bf072";
 const OWNER: &str = "e1b15000000040008000000000000003";
 
-/// Writes such variables; `blank`: a store without any, `certificate`: DER.
+/// Writes the variable store to `to`. `blank` is an empty store, and `certificate` is DER-encoded.
 pub(crate) fn variables(blank: &Path, certificate: &[u8], to: &Path) {
     let mut store = std::fs::read(blank).unwrap();
     let volume_header = usize::from(u16::from_le_bytes([store[0x30], store[0x31]]));
     let mut at = (volume_header + STORE_HEADER).next_multiple_of(4);
-    assert_eq!(store[at..at + 4], [0xff; 4], "{} holds variables already", blank.display());
+    assert_eq!(store[at..at + 4], [0xff; 4], "{} already contains variables", blank.display());
     let list = signature_list(certificate);
     for (name, guid, attributes, data) in [
         ("CustomMode", CUSTOM_MODE, KEPT, &[0][..]),
@@ -40,7 +42,8 @@ pub(crate) fn variables(blank: &Path, certificate: &[u8], to: &Path) {
 
 fn variable(name: &str, guid: &str, attributes: u32, data: &[u8]) -> Vec<u8> {
     let name: Vec<u8> = name.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect();
-    // Start, "added", reserved; count, key index and (for authenticated ones) a time of signing.
+    // Start marker, state "added" and a reserved byte. The counter, key index and (for authenticated
+    // variables) signing time follow.
     let mut bytes = vec![0xaa, 0x55, 0x3f, 0];
     bytes.extend(attributes.to_le_bytes());
     bytes.extend([0; 8]);

@@ -1,5 +1,5 @@
-//! An emulated machine that boots the image: watched through its serial screen, reached through forwarded ports of the
-//! loopback. It ends with the value.
+//! An emulated machine that boots the image. Tests watch its serial screen and reach it through forwarded
+//! loopback ports. Dropping the `Guest` stops the machine.
 
 mod machine;
 
@@ -17,26 +17,27 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const LOOK: Duration = Duration::from_millis(250);
-/// Time for a key: the screen looks at its node once a second, and emulation is slow.
+/// Timeout for the response to a key press. The screen polls its node once per second, and emulation is slow.
 const KEYS: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Firmware {
     Bios,
     Uefi,
-    /// Secure Boot is on. It trusts the key that our image was built with, or only one that is not ours.
+    /// Secure Boot is enabled. The firmware trusts the key that our image was built with if `ours` is set,
+    /// and otherwise only a foreign key.
     Secure {
         ours: bool,
     },
 }
 
-/// A place on the wire that guests share.
+/// A guest's port on the shared virtual switch.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
-    /// Socket of the switch, and of this guest.
+    /// Sockets of the switch and of this guest.
     pub(crate) switch: PathBuf,
     pub(crate) own: PathBuf,
-    /// Last byte of its hardware address; its address is 10.9.0.N.
+    /// Last byte of the guest's MAC address. Its IP address is 10.9.0.N.
     pub(crate) number: u8,
 }
 
@@ -45,21 +46,21 @@ pub(crate) struct Guest {
     tpm: Option<Child>,
     folder: tempfile::TempDir,
     started: Instant,
-    /// Ports of the loopback that lead to the guest's.
+    /// Loopback ports that are forwarded to the guest.
     pub(crate) console: u16,
     pub(crate) tentacle: u16,
     pub(crate) ssh: u16,
 }
 
-/// The part of a path of `target/iso`.
+/// Returns the path of a file in `target/iso`.
 pub(crate) fn built(name: &str) -> PathBuf {
     root().join("target/iso").join(name)
 }
 
-/// An image under test.
+/// Returns the path of an image under test, which must exist.
 pub(crate) fn image(name: &str) -> PathBuf {
     let image = built(name);
-    assert!(image.is_file(), "{} is not there: make iso-test and make test-iso build it", image.display());
+    assert!(image.is_file(), "{} does not exist; build it with make iso-test or make test-iso", image.display());
     image
 }
 
@@ -82,7 +83,7 @@ impl Guest {
         Guest::start(Machine { medium: Some(medium.0.path()), ..MACHINE })
     }
 
-    /// From the medium, with options of the kernel.
+    /// Boots from the install media with extra kernel options.
     pub(crate) fn told(options: &str, disk: &Disk) -> Guest {
         let medium = image("elpis-test.iso");
         Guest::start(Machine { medium: Some(&medium), disk: Some(disk), options: Some(options), ..MACHINE })
@@ -92,7 +93,7 @@ impl Guest {
         Guest::start(Machine { firmware, disk: Some(disk), first: First::Disk, ..MACHINE })
     }
 
-    /// From the disk, with a log server and perhaps a stick in; DHCP gives it 10.0.2.`lease`.
+    /// Boots from the disk, with a log server and optionally a USB drive. DHCP assigns 10.0.2.`lease`.
     pub(crate) fn with_logs(
         firmware: Firmware,
         disk: &Disk,
@@ -104,35 +105,35 @@ impl Guest {
         Guest::start(Machine { firmware, disk, stick, logs, lease, first: First::Disk, ..MACHINE })
     }
 
-    /// As [`Guest::told`], with a TPM.
+    /// Boots like [`Guest::with_options`], with a TPM.
     pub(crate) fn told_with(options: &str, disk: &Disk, tpm: &Tpm) -> Guest {
         let medium = image("elpis-test.iso");
         let (medium, disk, tpm) = (Some(medium.as_path()), Some(disk), Some(tpm));
         Guest::start(Machine { medium, disk, tpm, options: Some(options), ..MACHINE })
     }
 
-    /// From the disk, with a TPM; `next`: the next version is in the drive.
+    /// Boots from the disk, with a TPM. If `next` is set, the next version's image is in the drive.
     pub(crate) fn with_tpm(firmware: Firmware, disk: &Disk, tpm: &Tpm, next: bool) -> Guest {
         let medium = next.then(|| image("elpis-next.iso"));
         let (medium, disk, tpm) = (medium.as_deref(), Some(disk), Some(tpm));
         Guest::start(Machine { firmware, medium, disk, tpm, first: First::Disk, ..MACHINE })
     }
 
-    /// From the medium, with a TPM.
+    /// Boots from the install media, with a TPM.
     pub(crate) fn from_medium_with(firmware: Firmware, disk: &Disk, tpm: &Tpm) -> Guest {
         let medium = image("elpis-test.iso");
         let (medium, disk, tpm) = (Some(medium.as_path()), Some(disk), Some(tpm));
         Guest::start(Machine { firmware, medium, disk, tpm, ..MACHINE })
     }
 
-    /// An installation from the image of an earlier version.
+    /// Boots the image of an earlier version to install it. Returns `None` if that image does not exist.
     pub(crate) fn told_before(options: &str, disk: &Disk) -> Option<Guest> {
         let medium = built("elpis-before.iso");
         let machine = Machine { medium: Some(&medium), disk: Some(disk), options: Some(options), ..MACHINE };
         medium.is_file().then(|| Guest::start(machine))
     }
 
-    /// From the disk; the next version is in the drive.
+    /// Boots from the disk, with the next version's image in the drive.
     pub(crate) fn with_next(firmware: Firmware, disk: &Disk) -> Guest {
         let medium = image("elpis-next.iso");
         Guest::start(Machine {
@@ -144,7 +145,7 @@ impl Guest {
         })
     }
 
-    /// Another system than ours, on this disk; its second serial port is a [`Shell`].
+    /// Boots another operating system from this disk. Its second serial port is a [`Shell`].
     pub(crate) fn direct(folder: &Path, disk: &Disk, place: &Place) -> Guest {
         Guest::start(Machine {
             direct: Some(folder),
@@ -155,7 +156,8 @@ impl Guest {
         })
     }
 
-    /// One of several on a wire, with an address of its own there. `more`: further options of the kernel.
+    /// Boots a guest with its own address on the shared switch. `extra_options` are additional kernel
+    /// options.
     pub(crate) fn on(place: &Place, more: &str) -> Guest {
         let options = format!("elpis.name=guest-{0} elpis.address=10.9.0.{0}/24 {more}", place.number);
         Guest::start(Machine {
@@ -168,7 +170,7 @@ impl Guest {
         })
     }
 
-    /// One of several on a wire, from the disk that it was installed on, with a log server.
+    /// Boots a guest on the shared switch from its installed disk, with a log server.
     pub(crate) fn installed_on(place: &Place, firmware: Firmware, disk: &Disk, logs: &LogServer) -> Guest {
         Guest::start(Machine {
             firmware,
@@ -186,15 +188,16 @@ impl Guest {
     pub(crate) fn until_off(mut self, limit: Duration) {
         let begin = Instant::now();
         while self.qemu.try_wait().unwrap().is_none() {
-            assert!(begin.elapsed() < limit, "still on; the screen's end:\n{}", tail(&self.screen(), 60));
+            assert!(begin.elapsed() < limit, "the machine is still running; last screen lines:\n{}", tail(&self.screen(), 60));
             std::thread::sleep(LOOK);
         }
     }
 
-    /// Types on the serial port, and waits until the screen shows what comes of it.
+    /// Sends keys to the serial port and waits until the screen shows the expected text.
     pub(crate) fn press(&self, keys: &str, shows: &str) {
         let mut port = UnixStream::connect(self.folder().join("keys")).unwrap();
-        // Whoever is connected must read, or the guest's output stands still; who goes at once takes the keys along.
+        // A connected client must keep reading, or the guest's output blocks. Disconnecting too early would
+        // discard the keys.
         let mut output = port.try_clone().unwrap();
         let reader = std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
         port.write_all(keys.as_bytes()).unwrap();
@@ -203,7 +206,7 @@ impl Guest {
         let _ = reader.join();
     }
 
-    /// Address and words for a newcomer, other ones than `before`.
+    /// Returns the address and join code for a new node, waiting until they differ from `before`.
     pub(crate) fn let_in(&self, before: &str) -> String {
         let line = || {
             let screen = self.screen();
@@ -211,19 +214,19 @@ impl Guest {
             after.lines().next().unwrap_or_default().trim().to_owned()
         };
         self.press("a", "press j and type:");
-        // What is seen once counts: the screen may be drawn anew in the next moment.
+        // Keep the text that matched, because the screen may be redrawn at any moment.
         let mut seen = String::new();
-        self.until("new words", KEYS, || {
+        self.until("a new join code", KEYS, || {
             seen = line();
             seen.split_whitespace().count() == 7 && seen != before
         });
         seen
     }
 
-    /// The six words by which it is let into another cluster.
+    /// Returns the guest's own six-word code, with which another cluster adds it.
     pub(crate) fn own_words(&self) -> String {
         let mut seen = Vec::new();
-        self.until("its own words", KEYS, || {
+        self.until("the guest's own join code", KEYS, || {
             let screen = self.screen();
             let after = screen.split("words: ").nth(1).unwrap_or_default();
             let words = after.lines().next().unwrap_or_default().split_whitespace();
@@ -237,19 +240,19 @@ impl Guest {
         self.folder.path()
     }
 
-    /// What a terminal on the serial port shows now.
+    /// Returns the current contents of the terminal on the serial port.
     pub(crate) fn screen(&self) -> String {
         let bytes = std::fs::read(self.folder().join("serial")).unwrap_or_default();
         shown(&String::from_utf8_lossy(&bytes))
     }
 
-    /// Waits for a text on the screen; returns the time since power-on.
+    /// Waits for a text on the screen and returns the time since power-on.
     pub(crate) fn until_screen(&self, text: &str, limit: Duration) -> Duration {
         self.until(&format!("{text:?} on the screen"), limit, || self.screen().contains(text));
         self.started.elapsed()
     }
 
-    /// The word that follows a text on the screen.
+    /// Waits for a text on the screen and returns the word that follows it.
     pub(crate) fn until_word(&self, before: &str, limit: Duration) -> String {
         self.until(&format!("{before:?} on the screen"), limit, || self.screen().contains(before));
         let screen = self.screen();
@@ -262,7 +265,7 @@ impl Guest {
         while !good() {
             assert!(
                 begin.elapsed() < limit,
-                "not within {} s: {what}; {}; the screen's end:\n{}",
+                "timed out after {} s waiting for: {what}; {}; last screen lines:\n{}",
                 limit.as_secs(),
                 std::fs::read_to_string(self.folder().join("errors")).unwrap_or_default(),
                 tail(&self.screen(), 60)
@@ -271,7 +274,7 @@ impl Guest {
         }
     }
 
-    /// The machine stands still, and so does its clock; or goes on.
+    /// Pauses or resumes the machine, including its clock.
     pub(crate) fn freeze(&self, still: bool) {
         let (order, state) = if still { ("stop", "paused") } else { ("cont", "running") };
         let mut monitor = UnixStream::connect(self.folder().join("monitor")).unwrap();
@@ -280,12 +283,12 @@ impl Guest {
         let (mut said, mut part) = (String::new(), [0; 1024]);
         while !said.contains(&format!("VM status: {state}")) {
             let n = monitor.read(&mut part).unwrap();
-            assert!(n > 0, "the emulator's monitor ends: {said}");
+            assert!(n > 0, "the QEMU monitor closed the connection: {said}");
             said.push_str(&String::from_utf8_lossy(&part[..n]));
         }
     }
 
-    /// What the console shows of itself, PEM.
+    /// Returns the console's certificate in PEM format.
     pub(crate) fn certificate(&self) -> String {
         let address = format!("127.0.0.1:{}", self.console);
         let shown =
@@ -295,7 +298,7 @@ impl Guest {
         text[begin..].split_inclusive("-----END CERTIFICATE-----").next().unwrap().to_owned()
     }
 
-    /// Processor time of the emulation so far.
+    /// Returns the CPU time that the emulator has used, in seconds.
     pub(crate) fn cpu_s(&self) -> f64 {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.qemu.id())).unwrap_or_default();
         let fields: Vec<&str> =

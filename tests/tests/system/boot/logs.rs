@@ -1,23 +1,24 @@
-//! A log server for a guest: `openssl s_server`, with a certificate that nobody vouches for.
+//! A log server for a guest: `openssl s_server` with a self-signed certificate.
 
 use super::guest::{built, free_port};
 use std::fs::{File, read_to_string};
 use std::process::{Child, Command, Stdio};
 
-/// Where the guest reaches it: its network leads to one program of this machine and nowhere else.
+/// The server's address as seen by the guest. The guest's network reaches only this one program on the host.
 pub(crate) const ADDRESS: &str = "10.0.2.100:6514";
 
 pub(crate) struct LogServer {
     server: Child,
     folder: tempfile::TempDir,
-    /// Of its certificate, as openssl writes it.
+    /// Fingerprint of the server's certificate, in OpenSSL's format.
     pub(crate) sha256: String,
     port: u16,
     of: String,
 }
 
 impl LogServer {
-    /// `of`: whose journal comes. If the test fails, it is left in `target/iso/journals`.
+    /// Starts a server for the journal called `name`. If the test fails, the journal is saved in
+    /// `target/iso/journals`.
     pub(crate) fn start(of: &str) -> LogServer {
         let folder = tempfile::Builder::new().prefix("elpis-logs").tempdir().unwrap();
         let port = free_port();
@@ -35,7 +36,7 @@ impl LogServer {
         let print = String::from_utf8(print.stdout).unwrap();
         let sha256 = print.trim().split_once('=').unwrap().1.to_owned();
         let server = openssl(&format!("s_server -quiet -accept 127.0.0.1:{port} -cert cert -key key"))
-            // It ends with its input.
+            // The server exits when its standard input is closed.
             .stdin(Stdio::piped())
             .stdout(File::create(folder.path().join("records")).unwrap())
             .stderr(File::create(folder.path().join("said")).unwrap())
@@ -46,36 +47,36 @@ impl LogServer {
         LogServer { server, folder, sha256, port, of: of.to_owned() }
     }
 
-    /// QEMU's option for it.
+    /// Returns the QEMU option that forwards the guest's connections to this server.
     pub(crate) fn way(&self) -> String {
         format!(",guestfwd=tcp:{ADDRESS}-cmd:bash {}", self.folder.path().join("way").display())
     }
 
-    /// The machine's answer that names it.
+    /// Returns the boot configuration value that selects this server.
     pub(crate) fn answer(&self) -> String {
         format!("{ADDRESS},{}", self.sha256)
     }
 
-    /// Leaves what came where a person finds it, and prints what the kernel thought wrong.
+    /// Saves the received journal for inspection, and prints the kernel's errors and warnings.
     fn keep(&self) {
         let records = self.records();
         let folder = built("journals");
         let file = folder.join(&self.of);
         let kept = std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(&file, &records));
         println!("journal of {}: {} {kept:?}", self.of, file.display());
-        // Priorities of the kernel, facility 0: emergency to warning.
+        // Kernel messages (facility 0) with priorities from emergency to warning.
         let wrong = |record: &String| (0..=4).any(|priority| record.starts_with(&format!("<{priority}>1 ")));
         let wrong: Vec<String> = parted(records.as_bytes()).into_iter().filter(wrong).collect();
         wrong.iter().rev().take(20).for_each(|record| println!("  {record}"));
     }
 
-    /// What came, frames and all.
+    /// Returns all received data, including the framing.
     pub(crate) fn records(&self) -> String {
         read_to_string(self.folder.path().join("records")).unwrap_or_default()
     }
 }
 
-/// Records without their frames: each begins with its length.
+/// Splits length-prefixed frames into records.
 fn parted(mut bytes: &[u8]) -> Vec<String> {
     let mut records = Vec::new();
     while let Some(space) = bytes.iter().position(|byte| *byte == b' ') {

@@ -1,4 +1,4 @@
-//! A shell of root's on the second serial port of a machine that is not an appliance.
+//! A root shell on the second serial port of a machine that is not an appliance.
 
 use crate::boot::guest::Guest;
 use std::cell::RefCell;
@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-/// For a command; one that installs a package takes a minute in emulation.
+/// Timeout for a command. Installing a package takes a minute under emulation.
 const COMMAND: Duration = Duration::from_secs(180);
 
 pub(crate) struct Shell {
@@ -14,24 +14,25 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    /// The machine has started.
+    /// Connects to the shell of a guest that has booted.
     pub(crate) fn of(guest: &Guest) -> Shell {
         let port = UnixStream::connect(guest.folder().join("shell")).unwrap();
         port.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
         Shell { port: RefCell::new(port) }
     }
 
-    /// What a command says; it must go well.
+    /// Runs a command, which must succeed, and returns its output.
     pub(crate) fn run(&self, command: &str) -> String {
         let (good, text) = self.try_run(command);
         assert!(good, "{command}: {text}");
         text
     }
 
-    /// Whether a command goes well, and what it says.
+    /// Runs a command and returns whether it succeeded, and its output.
     pub(crate) fn try_run(&self, command: &str) -> (bool, String) {
         let mut port = self.port.borrow_mut();
-        // Put together by the shell: what is typed may come back before the terminal is told to be silent.
+        // The shell assembles the markers, because input may be echoed before the terminal's echo is
+        // disabled.
         let order = format!("printf 'be''gin\\n'; ( {command} ) 2>&1 </dev/null; printf 'en''d=%s\\n' $?\n");
         port.write_all(order.as_bytes()).unwrap();
         let begin = Instant::now();
@@ -51,7 +52,7 @@ impl Shell {
             {
                 return (code == "0", said.to_owned());
             }
-            assert!(begin.elapsed() < COMMAND, "{command}: does not end, said {text}");
+            assert!(begin.elapsed() < COMMAND, "{command}: timed out; output: {text}");
         }
     }
 }

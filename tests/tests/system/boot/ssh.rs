@@ -1,4 +1,4 @@
-//! A person's key, and what it opens by SSH.
+//! An SSH key pair, and the client commands that use it.
 
 use crate::boot::guest::Guest;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ impl Key {
         Key(folder)
     }
 
-    /// What its owner gives.
+    /// Returns the public key.
     pub(crate) fn public(&self) -> String {
         std::fs::read_to_string(self.path("key.pub")).unwrap().trim().to_owned()
     }
@@ -26,14 +26,14 @@ impl Key {
         self.0.path().join(name)
     }
 
-    /// Runs a command on the guest; the error is what the client says.
+    /// Runs a command on the guest. On failure, returns the client's error output.
     pub(crate) fn run(&self, guest: &Guest, command: &str) -> Result<String, String> {
         let done = self.client(guest, &[command], Stdio::null());
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
     }
 
-    /// Types into a shell on a terminal.
+    /// Types lines into an interactive shell and returns the terminal output.
     pub(crate) fn type_in(&self, guest: &Guest, lines: &str) -> String {
         let typed = self.path("typed");
         std::fs::write(&typed, lines).unwrap();
@@ -41,7 +41,7 @@ impl Key {
         String::from_utf8_lossy(&self.client(guest, &["-tt"], typed.into()).stdout).into_owned()
     }
 
-    /// Copies a file of the guest here.
+    /// Copies a file from the guest and returns its contents.
     pub(crate) fn copy(&self, guest: &Guest, file: &str) -> String {
         let here = self.path("copy");
         let from = format!("root@127.0.0.1:{file}");
@@ -69,7 +69,7 @@ impl Key {
         command
     }
 
-    /// Of the guest that it came to, as the client shows it.
+    /// Returns the guest's host key fingerprint, as the client shows it.
     pub(crate) fn fingerprint(&self) -> String {
         let said = Command::new("ssh-keygen").arg("-l").arg("-f").arg(self.path("known")).output().unwrap();
         let said = String::from_utf8(said.stdout).unwrap();

@@ -1,12 +1,13 @@
-//! What a terminal shows.
+//! Minimal terminal emulation.
 
-/// The last lines that are not empty.
+/// Returns the last non-empty lines.
 pub(crate) fn tail(text: &str, lines: usize) -> String {
     let all: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
     all[all.len().saturating_sub(lines)..].join("\n")
 }
 
-/// PURE: what a terminal of 80 by 24 shows after these bytes: text, line ends, and the sequences that move and clear.
+/// Returns the contents of an 80×24 terminal after this output. Supports text, line endings, cursor
+/// positioning and clearing.
 pub(crate) fn shown(text: &str) -> String {
     const ROWS: usize = 24;
     const COLUMNS: usize = 80;

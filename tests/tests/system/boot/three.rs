@@ -1,4 +1,4 @@
-//! Three machines on one wire.
+//! Clusters of up to three machines on one virtual switch.
 
 use crate::boot::api::{Api, CHOSEN};
 use crate::boot::disk::Disk;
@@ -9,11 +9,12 @@ use crate::boot::{BOOT, SOON, machine, profile, said, send};
 use serde_json::json;
 use std::time::Instant;
 
-/// Of three installed machines.
+/// Firmware of each of the three installed machines.
 const FIRMWARE: [Firmware; 3] = [Firmware::Bios, Firmware::Uefi, Firmware::Bios];
 
-/// Three machines become a cluster: the second is told before its start, the third says on the wire that it waits, and is let
-/// in by the API of the first with the words of its own screen. One is lost, the others work on.
+/// Forms a cluster of three. The second machine gets a join code before it boots. The third announces itself
+/// on the network and is added through the first one's API, with the code from its own screen. Then one
+/// machine fails and the others keep working.
 #[test]
 #[ignore = "8 minutes of emulation: make test-iso"]
 fn three_machines_are_joined_and_one_is_lost() {
@@ -21,19 +22,19 @@ fn three_machines_are_joined_and_one_is_lost() {
     let wire = Wire::new();
     let first = Guest::on(&wire.place(1), "");
     let took = first.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    said(&first, "the first", took);
+    said(&first, "first machine", took);
     let chosen = profile(&first);
-    println!("it chose profile {chosen}");
+    println!("selected profile: {chosen}");
     let words = first.let_in("");
     let (address, secret) = words.split_once(' ').unwrap();
     let told = format!("elpis.join={address} elpis.words={}", secret.replace(' ', "-"));
     let second = Guest::on(&wire.place(2), &told);
     let took = second.until_screen("Working, can lose 0 nodes: add one more", BOOT * 2);
-    said(&second, "the second, told before its start", took);
+    said(&second, "second machine, with a join code at boot", took);
     let third = Guest::on(&wire.place(3), "");
     third.until_screen("Working, can lose 0 nodes: add two more", BOOT * 2);
     let api = Api::first(&first, &first);
-    first.until("the third is heard of", SOON, || {
+    first.until("the third machine is discovered", SOON, || {
         let waiting = &api.get("/api/v1/cluster/accept")["waiting"][0];
         waiting["address"] == "10.9.0.3:7946" && waiting["live"] == true
     });
@@ -41,11 +42,11 @@ fn three_machines_are_joined_and_one_is_lost() {
     let order = json!({ "address": "10.9.0.3", "words": third.own_words() });
     api.post("/api/v1/cluster/accept", &order);
     let mut late = 0;
-    first.until("the third is let in", BOOT * 2, || {
+    first.until("the third machine is added", BOOT * 2, || {
         let accept = &api.get("/api/v1/cluster/accept")["accept"];
         let error = accept["error"].as_str().unwrap_or_default();
         if error.contains("the talk with the other side failed") && late < 2 {
-            // Three busy guests: it answered too late. A person presses the button again.
+            // With three busy guests the response can be too late. Retry, as an operator would.
             late += 1;
             api.post("/api/v1/cluster/accept", &order);
             return false;
@@ -53,14 +54,14 @@ fn three_machines_are_joined_and_one_is_lost() {
         assert!(error.is_empty(), "{accept}");
         accept["done"] == true
     });
-    println!("let in {:.0} s after its words were sent", begin.elapsed().as_secs_f64());
+    println!("added {:.0} s after its join code was sent", begin.elapsed().as_secs_f64());
     let joined = first.until_screen("Working, can lose 1 node", BOOT * 2);
     println!(
-        "the third is in after {:.0} s; three nodes {:.0} s after the first was switched on",
+        "third machine joined after {:.0} s; three nodes {:.0} s after the first was powered on",
         begin.elapsed().as_secs_f64(),
         joined.as_secs_f64()
     );
-    // Whatever each measured for its own cluster: who joins takes that of the cluster.
+    // A joining node adopts the cluster's profile, whatever it measured for its own cluster.
     for guest in [&second, &third] {
         guest.until_screen(&format!(", profile {chosen}"), SOON);
     }
@@ -74,23 +75,24 @@ fn three_machines_are_joined_and_one_is_lost() {
         let runs = runs(api);
         runs.len() >= 7 && runs.iter().filter(|at| **at > after).count() >= 6
     };
-    second.until("every check runs, and the agent's file is stored", SOON * 3, || {
+    second.until("every check runs and the agent's report is stored", SOON * 3, || {
         all(&api, 0) && api.has("load", "0.25")
     });
-    // More than an interval later than anything that may be on its way.
+    // More than one interval later than any result that may be in flight.
     let newest = runs(&api).into_iter().max().unwrap() + 6;
-    // It leads the cluster and the database.
+    // The first machine is both the master and the database primary.
     drop(first);
     let begin = Instant::now();
     second.until_screen("guest-1        10.9.0.1:7946        down", BOOT);
-    println!("the lost machine is seen after {:.0} s", begin.elapsed().as_secs_f64());
-    second.until("every check goes on", SOON * 3, || all(&api, newest));
-    println!("every check has a result of afterwards after {:.0} s", begin.elapsed().as_secs_f64());
+    println!("failure detected after {:.0} s", begin.elapsed().as_secs_f64());
+    second.until("all checks resume", SOON * 3, || all(&api, newest));
+    println!("every check has a new result after {:.0} s", begin.elapsed().as_secs_f64());
     send(&second, "0.5");
-    second.until("agents' files are stored", SOON, || api.has("load", "0.5"));
+    second.until("agent reports are stored", SOON, || api.has("load", "0.5"));
 }
 
-/// One of two machines is lost for good: the other has no majority, and is told by a key of its screen to go on alone.
+/// One of two machines fails permanently. The other has no quorum, and an operator uses its screen to make it
+/// continue alone.
 #[test]
 #[ignore = "7 minutes of emulation: make test-iso"]
 fn the_last_machine_goes_on_alone_by_a_key() {
@@ -111,12 +113,12 @@ fn the_last_machine_goes_on_alone_by_a_key() {
     second.press("guest-1\r", "is the only node of generation 2");
     let begin = Instant::now();
     second.until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    println!("it works alone {:.0} s after it was told to", begin.elapsed().as_secs_f64());
-    // A session is a row of the database.
+    println!("working alone {:.0} s after the command", begin.elapsed().as_secs_f64());
+    // Signing in proves that the database works, because sessions are stored there.
     Api::sign_in(&second, &password);
 }
 
-/// Three installed machines are brought to the next version by one image and one order, while checks run.
+/// Updates three installed machines to the next version with one upload and one command, while checks run.
 #[test]
 #[ignore = "12 minutes of emulation: make test-iso"]
 fn three_machines_are_updated_one_after_the_other() {
@@ -135,28 +137,28 @@ fn three_machines_are_updated_one_after_the_other() {
     let begin = Instant::now();
     let taken = api.put("/api/v1/update/image", &guest::image("elpis-next.iso"));
     assert_eq!(taken["version"], format!("{old}.1"), "{taken}");
-    println!("the image is in after {:.0} s", begin.elapsed().as_secs_f64());
+    println!("image uploaded after {:.0} s", begin.elapsed().as_secs_f64());
     let plan = api.get("/api/v1/update");
     assert_eq!(plan["against"], json!([]), "{plan}");
     let begin = Instant::now();
     api.post("/api/v1/update/start", &json!({}));
     let done = format!("to {old}.1 done, 3 nodes");
     let stopped = || guests.iter().any(|guest| guest.screen().contains(" stopped, "));
-    guests[1].until("all are updated", BOOT * 8, || {
+    guests[1].until("all machines are updated", BOOT * 8, || {
         assert!(!stopped(), "{}", guests[1].screen());
         guests.iter().all(|guest| guest.screen().contains(&done))
     });
-    println!("three machines updated {:.0} s after the order", begin.elapsed().as_secs_f64());
+    println!("three machines updated {:.0} s after the command", begin.elapsed().as_secs_f64());
     for guest in guests {
         guest.until_screen(&format!("Elpis {old}.1"), SOON);
         guest.until_screen("Working, can lose 1 node", BOOT);
     }
     let ledger = Api::sign_in(&guests[1], CHOSEN).get("/api/v1/ledger");
-    println!("meanwhile: {ledger}");
+    println!("run history: {ledger}");
     assert_eq!(ledger["recorded_twice"], 0, "{ledger}");
 }
 
-/// Three machines, each on a disk of its own, that are a cluster. The first of each is `guest-1`.
+/// A cluster of three machines, each installed on its own disk. Index 0 of each list is `guest-1`.
 struct Machines {
     guests: Vec<Guest>,
     disks: Vec<Disk>,
@@ -175,7 +177,7 @@ fn installed(wire: &Wire) -> Machines {
             logs.answer()
         );
         if let Some(first) = guests.first() {
-            // One after the other: who copies a database beside a machine that starts is late.
+            // Start the machines one at a time: copying a database while another machine boots is too slow.
             words = first.let_in(&words);
             let (address, secret) = words.split_once(' ').unwrap();
             options = format!("{options} elpis.join={address} elpis.words={}", secret.replace(' ', "-"));
@@ -192,7 +194,7 @@ fn installed(wire: &Wire) -> Machines {
                 first.until_screen(&copies, BOOT * 2);
             }
         }
-        println!("machine {number} works after {:.0} s", begin.elapsed().as_secs_f64());
+        println!("machine {number} is working after {:.0} s", begin.elapsed().as_secs_f64());
         guests.push(guest);
         disks.push(disk);
     }
@@ -200,7 +202,7 @@ fn installed(wire: &Wire) -> Machines {
     Machines { guests, disks, logs }
 }
 
-/// When each module ran last, Unix seconds.
+/// Returns the time of each module's last run, in Unix seconds.
 fn runs(api: &Api<'_>) -> Vec<i64> {
     let modules = api.get("/api/v1/modules");
     let rows = modules.as_array().cloned().unwrap_or_default();
@@ -210,8 +212,9 @@ fn runs(api: &Api<'_>) -> Vec<i64> {
         .collect()
 }
 
-/// The machine that leads stands still with its clock and goes on; the one that leads then loses its cable for a while; the
-/// next its power, and comes back; it gets another address; one goes back to its first day and joins again. Checks run all the time.
+/// Runs a series of faults while checks run: the master is paused with its clock and resumed, the next
+/// primary is disconnected for a while, and the one after that loses power, returns and changes its address.
+/// Finally one machine is factory-reset and rejoins.
 #[test]
 #[ignore = "15 minutes of emulation: make test-iso"]
 fn three_installed_machines_survive_what_befalls_them() {
@@ -224,37 +227,37 @@ fn three_installed_machines_survive_what_befalls_them() {
         api.post("/api/v1/checks", &check);
     }
     guests[1].until("every check runs", SOON * 3, || runs(&api).len() >= 6);
-    // Every check has a result of after now, the last one before that may be on its way.
+    // Waits until every check has a result that is later than any that may still be in flight.
     let go_on = |guest: &Guest, begin: Instant, what: &str| {
         let api = Api::sign_in(guest, CHOSEN);
         let newest = runs(&api).into_iter().max().unwrap() + 6;
-        guest.until("every check goes on", SOON * 3, || {
+        guest.until("all checks resume", SOON * 3, || {
             runs(&api).iter().filter(|at| **at > newest).count() >= 6
         });
-        println!("{what}: every check goes on after {:.0} s", begin.elapsed().as_secs_f64());
+        println!("{what}: all checks resumed after {:.0} s", begin.elapsed().as_secs_f64());
     };
     let down = |guest: &Guest, number: usize| {
         guest.until_screen(&format!("guest-{number}        10.9.0.{number}:7946        down"), BOOT);
     };
     let all_well = |guests: &[Guest], begin: Instant, what: &str| {
         for guest in guests {
-            guest.until("all of the cluster works", BOOT, || {
+            guest.until("the whole cluster is healthy", BOOT, || {
                 guest.screen().contains("Working, can lose 1 node")
             });
         }
-        println!("{what}: all is well after {:.0} s", begin.elapsed().as_secs_f64());
+        println!("{what}: healthy after {:.0} s", begin.elapsed().as_secs_f64());
     };
 
     let begin = Instant::now();
     guests[0].freeze(true);
     down(&guests[1], 1);
-    go_on(&guests[1], begin, "the leading machine stands still");
+    go_on(&guests[1], begin, "master paused");
     send(&guests[1], "1");
     let begin = Instant::now();
     guests[0].freeze(false);
-    all_well(&guests, begin, "it goes on");
+    all_well(&guests, begin, "master resumed");
     let api = Api::sign_in(&guests[1], CHOSEN);
-    guests[1].until("a file of meanwhile", SOON, || api.number("load") == 1);
+    guests[1].until("the report sent during the pause is stored", SOON, || api.number("load") == 1);
     ledger(&api);
 
     let primary = |guest: &Guest| {
@@ -266,11 +269,11 @@ fn three_installed_machines_survive_what_befalls_them() {
     let begin = Instant::now();
     wire.pull(u8::try_from(leads).unwrap(), true);
     down(&guests[other], leads);
-    go_on(&guests[other], begin, &format!("guest-{leads}, the database's primary, has no cable"));
+    go_on(&guests[other], begin, &format!("primary guest-{leads} disconnected"));
     guests[leads - 1].until_screen("Waiting for ", BOOT);
     let begin = Instant::now();
     wire.pull(u8::try_from(leads).unwrap(), false);
-    all_well(&guests, begin, "it has its cable again");
+    all_well(&guests, begin, "primary reconnected");
     ledger(&Api::sign_in(&guests[other], CHOSEN));
 
     let leads = primary(&guests[other]);
@@ -282,26 +285,26 @@ fn three_installed_machines_survive_what_befalls_them() {
     drop(gone);
     let witness = &guests[if other > leads - 1 { other - 1 } else { other }];
     down(witness, leads);
-    go_on(witness, begin, &format!("guest-{leads}, the database's primary, has no power"));
+    go_on(witness, begin, &format!("primary guest-{leads} powered off"));
     let begin = Instant::now();
     guests.insert(
         leads - 1,
         Guest::installed_on(&place, FIRMWARE[leads - 1], &disks[leads - 1], &logs[leads - 1]),
     );
-    all_well(&guests, begin, "it has power again");
+    all_well(&guests, begin, "primary powered on again");
     let api = Api::sign_in(&guests[other], CHOSEN);
-    guests[other].until("the file that it took last", SOON * 2, || api.number("load") == 2);
+    guests[other].until("the last report that it accepted is stored", SOON * 2, || api.number("load") == 2);
     ledger(&api);
 
-    // While it works one gets another address.
+    // Change the address of a running machine.
     let begin = Instant::now();
     guests[leads - 1].press("n", "> _");
     guests[leads - 1].press(&format!("10.9.0.{}/24\r", leads + 20), "start anew with it");
     let moved = format!("guest-{leads}        10.9.0.{}:7946       up", leads + 20);
     guests[other].until_screen(&moved, BOOT);
-    all_well(&guests, begin, &format!("guest-{leads} has another address"));
+    all_well(&guests, begin, &format!("address of guest-{leads} changed"));
 
-    // One that does not lead.
+    // Factory-reset a machine that is not the leader.
     let one = (1..=3).rev().find(|number| *number != other + 1 && *number != leads).unwrap();
     guests[one - 1].press("f", "> _");
     guests[one - 1].press(&format!("guest-{one}\r"), "starts anew");
@@ -309,18 +312,18 @@ fn three_installed_machines_survive_what_befalls_them() {
     down(&guests[other], one);
     api.post("/api/v1/cluster/remove", &json!({ "node": format!("guest-{one}") }));
     guests[one - 1].until_screen("Working, can lose 0 nodes: add two more", BOOT);
-    println!("guest-{one} is as on its first day after {:.0} s", begin.elapsed().as_secs_f64());
+    println!("guest-{one} was reset after {:.0} s", begin.elapsed().as_secs_f64());
     let words = guests[other].let_in("");
     guests[one - 1].press("j", "> _");
     guests[one - 1].press(&format!("{words}\r"), "joins the one at 10.9.0.");
-    all_well(&guests, begin, "it is a member again");
+    all_well(&guests, begin, "machine rejoined");
     go_on(&guests[other], begin, "at the end");
     ledger(&Api::sign_in(&guests[other], CHOSEN));
 }
 
-/// None of the runs so far is recorded twice.
+/// Asserts that no check run has been recorded twice.
 fn ledger(api: &Api<'_>) {
     let ledger = api.get("/api/v1/ledger");
-    println!("so far: {ledger}");
+    println!("run history: {ledger}");
     assert_eq!(ledger["recorded_twice"], 0, "{ledger}");
 }

@@ -1,4 +1,4 @@
-//! An emulated TPM 2.0, which keeps its keys over the starts of a machine.
+//! An emulated TPM 2.0 that keeps its keys across reboots.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 pub(crate) struct Tpm(tempfile::TempDir);
 
 impl Tpm {
-    /// One that knows nothing.
+    /// Creates an empty TPM.
     pub(crate) fn new() -> Tpm {
         Tpm(tempfile::Builder::new().prefix("elpis-tpm").tempdir().unwrap())
     }
 
-    /// For one start of a machine, which finds it at this socket.
+    /// Starts the TPM on this socket, for one boot of a machine.
     pub(crate) fn start(&self, socket: &Path) -> Child {
         let mut command = Command::new("swtpm");
         command.args(["socket", "--tpm2", "--terminate", "--tpmstate"]);
@@ -22,7 +22,7 @@ impl Tpm {
         let started = started.expect("swtpm is installed by make setup");
         let begin = Instant::now();
         while !socket.exists() {
-            assert!(begin.elapsed() < Duration::from_secs(10), "swtpm does not listen");
+            assert!(begin.elapsed() < Duration::from_secs(10), "swtpm is not listening");
             std::thread::sleep(Duration::from_millis(10));
         }
         started

@@ -1,4 +1,5 @@
-//! The wire that guests share: a switch in this process, over datagram sockets. Nothing of it reaches the host's network.
+//! The guests' shared network: an in-process Ethernet switch on datagram sockets. No traffic reaches the
+//! host's network.
 
 use crate::boot::guest::Place;
 use std::collections::{HashMap, HashSet};
@@ -8,14 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Longest frame.
+/// Maximum frame size, in bytes.
 const FRAME: usize = 70_000;
 const PATIENCE: Duration = Duration::from_millis(50);
 
 pub(crate) struct Wire {
     folder: tempfile::TempDir,
     stop: Arc<AtomicBool>,
-    /// Whose cable is pulled.
+    /// Sockets of the guests that are disconnected.
     pulled: Arc<Mutex<HashSet<PathBuf>>>,
     switch: Option<std::thread::JoinHandle<()>>,
 }
@@ -37,7 +38,7 @@ impl Wire {
         Place { switch: path("switch"), own: path(&format!("guest-{number}")), number }
     }
 
-    /// Pulls this guest's cable, or puts it in again. Its card does not notice.
+    /// Disconnects or reconnects a guest. Its network interface does not notice.
     pub(crate) fn pull(&self, number: u8, out: bool) {
         let own = self.place(number).own;
         let mut pulled = self.pulled.lock().unwrap();
@@ -54,9 +55,10 @@ impl Drop for Wire {
     }
 }
 
-/// Learns who has which hardware address; what is for nobody known goes to all others.
+/// Forwards frames and learns MAC addresses. Frames for unknown addresses go to all other guests.
 fn forward(socket: &UnixDatagram, stop: &AtomicBool, pulled: &Mutex<HashSet<PathBuf>>) {
-    // A socket's queue holds ten frames: who is slow is waited for, who takes nothing (a guest without a driver) once.
+    // A socket's queue holds ten frames. Wait for slow receivers, but only once for one that reads nothing (a
+    // guest without a driver).
     let (patient, hasty) = (UnixDatagram::unbound().unwrap(), UnixDatagram::unbound().unwrap());
     patient.set_write_timeout(Some(PATIENCE)).unwrap();
     hasty.set_nonblocking(true).unwrap();
@@ -78,7 +80,7 @@ fn forward(socket: &UnixDatagram, stop: &AtomicBool, pulled: &Mutex<HashSet<Path
         let mut receivers: Vec<PathBuf> = one.map_or_else(all, |path| vec![path]);
         receivers.retain(|to| !pulled.contains(to) && !pulled.contains(&from));
         for receiver in receivers {
-            // What is not taken is lost: as on a real wire.
+            // Frames that are not accepted are dropped, as on a real network.
             let way = if late.contains(&receiver) { &hasty } else { &patient };
             match way.send_to(&frame[..length], &receiver) {
                 Ok(_) => late.remove(&receiver),

@@ -1,4 +1,5 @@
-//! Backups: made beside the work, compared, restored onto other clusters; and what must never pass for one.
+//! Backups: created under load, verified, and restored onto other clusters. Incomplete or damaged backups
+//! must be rejected.
 
 use super::dev;
 use super::world::{HEALED, World};
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A folder for backups, and the operator's key.
+/// A backup directory and the operator's key file.
 struct Shelf {
     to: String,
     key: String,
@@ -43,7 +44,7 @@ fn names(list: &Value) -> Vec<&str> {
     list.as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap()).collect()
 }
 
-/// Checks that were recorded since this second.
+/// Waits until check runs have been recorded since this Unix time.
 async fn checked_since(world: &World, since: i64) {
     let begin = Instant::now();
     loop {
@@ -56,7 +57,8 @@ async fn checked_since(world: &World, since: i64) {
     }
 }
 
-/// The cluster is gone with all its disks. What is left is a folder, and a key that was kept elsewhere.
+/// The cluster and all its disks are lost. Only the backup directory and a key that was stored elsewhere
+/// remain.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_goes_on_from_a_backup() {
     let _machine = super::turn();
@@ -68,10 +70,10 @@ async fn a_new_cluster_goes_on_from_a_backup() {
     refused(&lost, &["backup", "now", "--to", &shelf.to], "there is no key yet");
     lost.run(&["backup", "key", "--out", &shelf.key]).unwrap();
     refused(&lost, &["backup", "key"], "has a key for backups already");
-    // By itself, once a folder is named.
+    // Backups run automatically once a destination is set.
     lost.run(&["settings", "set", "--backup-folder", &shelf.to]).unwrap();
     let begin = Instant::now();
-    // Somebody who asks does not wait for the next look.
+    // Trigger the job manually instead of waiting for its next poll.
     while let Err(error) = lost.run(&["job", "run", "backup"]) {
         assert!(begin.elapsed() < HEALED, "{error}");
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -81,7 +83,7 @@ async fn a_new_cluster_goes_on_from_a_backup() {
         assert!(begin.elapsed() < HEALED, "{jobs:?}{}", lost.logs());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    // Where its old samples go. Nobody listens at port 1.
+    // Configure a history database that is unreachable: nothing listens on port 1.
     let history = "INSERT INTO elpis.tconfig (token, value) VALUES ('history_db_enabled', '1'), \
         ('history_db_host', '127.0.0.1'), ('history_db_port', '1'), ('history_db_name', 'old'), ('history_db_user', 'x'), \
         ('history_db_string_days', '10') \
@@ -123,12 +125,13 @@ async fn a_new_cluster_goes_on_from_a_backup() {
     let since = i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
     assert_eq!(names(&new.json(&["agent", "list"]).unwrap()), names(&agents));
     assert!(names(&new.json(&["user", "list"]).unwrap()).contains(&"anna"));
-    // Its nodes and processes have the names and numbers of the lost ones, and are not taken for them.
+    // The new cluster's nodes and processes have the same names and numbers as the lost ones, and must not be
+    // mistaken for them.
     checked_since(&new, since).await;
     let history = new.json(&["history", "status"]).unwrap();
     assert_eq!((&history["configured"], &history["moves"]), (&true.into(), &false.into()), "{history}");
     let housekeeping = loop {
-        // The worker takes up its jobs a moment after the restore.
+        // The worker resumes its jobs shortly after the restore.
         match new.run(&["maintenance", "run", "--force"]) {
             Ok(output) => break output,
             Err(error) => assert!(now() - since < 60, "{error}"),
@@ -145,7 +148,7 @@ async fn a_new_cluster_goes_on_from_a_backup() {
     due.execute(&mut new.server("n1").await.unwrap()).await.unwrap();
     let jobs = || new.run(&["job", "list", "--json"]).unwrap();
     eventually("the heartbeat job has run", || jobs().contains("paused since the restore")).await;
-    assert_eq!(receiver.kept().len(), received, "neither heartbeat nor notification");
+    assert_eq!(receiver.kept().len(), received, "no heartbeat or notification may be sent");
     new.run(&["backup", "resume", "--notifications", "resend"]).unwrap();
     let is_repeat = |body: &String| body.contains("\"possible_repeat\":true") && body.contains(&original_key);
     eventually("the notification is sent as a repeat, with its key", || {
@@ -167,7 +170,8 @@ async fn eventually(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// The same without a folder that all nodes reach. `right`: options that open the place; `wrong`: others, and what is said.
+/// Backs up to a remote destination and restores from it. `valid_options` give access to the destination.
+/// `invalid` holds options that do not, and the expected error.
 async fn goes_on_from(shelf: &Shelf, to: &str, right: &[&str], wrong: (&[&str], &str)) {
     let lost = World::up(&dev::program(), 1, None).unwrap();
     lost.checks(20).await.unwrap();
@@ -182,7 +186,7 @@ async fn goes_on_from(shelf: &Shelf, to: &str, right: &[&str], wrong: (&[&str], 
     let id = made["id"].as_str().unwrap();
     lost.run(&["backup", "verify", id, "--from", to]).unwrap();
     assert_eq!(lost.json(&["backup", "list"]).unwrap()[0]["id"], made["id"]);
-    // Both ways in which files go there: small ones at once, others in parts.
+    // Cover both upload methods: a single request for small files, and multiple parts for large ones.
     lost.run(&["user", "add", "bert", "--role", "reader"]).unwrap();
     save(&lost, "n1", to);
     let mut server = lost.server("n1").await.unwrap();
@@ -192,14 +196,14 @@ async fn goes_on_from(shelf: &Shelf, to: &str, right: &[&str], wrong: (&[&str], 
     drop(server);
     lost.run(&["user", "add", "carl", "--role", "reader"]).unwrap();
     assert_eq!(save(&lost, "n1", to)["backups"][0]["gap"], false);
-    assert!(fs::read_dir(lost.dir().join("n1/database/outgoing")).is_err(), "nothing of it stays");
+    assert!(fs::read_dir(lost.dir().join("n1/database/outgoing")).is_err(), "temporary files were left behind");
     drop(lost);
 
     let new = World::up(&dev::program(), 1, None).unwrap();
     let restore = ["backup", "restore", id, "--from", to, "--yes", "--key", &shelf.key];
     new.run(&[&restore, right, &["--until", "latest"]].concat()).unwrap();
     assert_eq!(names(&new.json(&["user", "list"]).unwrap()), ["admin", "anna", "bert", "carl"]);
-    // With its settings it has the keys of the place again.
+    // The restored settings include the destination's credentials.
     assert_eq!(new.json(&["backup", "list"]).unwrap()[0]["verified"], true);
 }
 
@@ -233,7 +237,7 @@ async fn an_sftp_server_keeps_backups() {
     goes_on_from(&shelf, &server.address("backups"), &with(&host_key), wrong).await;
 }
 
-/// What the job `backup` does on a node, when no whole backup is due.
+/// Runs the `backup` job's work on a node when no full backup is due, which archives the binary logs.
 fn save(world: &World, node: &str, to: &str) -> Value {
     let data = world.dir().join(node).display().to_string();
     let said = world.run(&["backup", "due", "--data", &data, "--to", to, "--every", "86400"]).unwrap();
@@ -242,7 +246,7 @@ fn save(world: &World, node: &str, to: &str) -> Value {
     state
 }
 
-/// Files with what was written after a backup, in order.
+/// Returns the binary log archives of a backup, in order.
 fn pieces(shelf: &Shelf, id: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(Path::new(&shelf.to).join(id)).unwrap().map(|one| one.unwrap().path());
     let mut files: Vec<PathBuf> = files.filter(|file| file.to_str().unwrap().contains("/log_")).collect();
@@ -258,7 +262,7 @@ fn now() -> i64 {
     i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap()
 }
 
-/// A second that begins after everything that was written until now.
+/// Waits for the next second, which is later than all previous writes, and returns it.
 async fn next_second() -> i64 {
     let begun = now();
     while now() == begun {
@@ -267,7 +271,7 @@ async fn next_second() -> i64 {
     begun + 1
 }
 
-/// Somebody deletes the wrong things at ten past three. What was written before that second comes back, and no more.
+/// Point-in-time recovery restores everything that was written before the given second, and nothing later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_database_goes_back_to_a_second() {
     let _machine = super::turn();
@@ -315,9 +319,9 @@ async fn a_database_goes_back_to_a_second() {
     fs::write(&middle, &bent).unwrap();
     refused("latest", "is damaged");
     fs::write(&middle, &whole[1..]).unwrap();
-    assert_eq!(listed()["gap"], true, "one that was not sent to its end is none");
+    assert_eq!(listed()["gap"], true, "a truncated archive must count as a gap");
     fs::write(&middle, &whole).unwrap();
-    assert_eq!(names(&users()), ["admin"], "nothing was changed");
+    assert_eq!(names(&users()), ["admin"], "failed restores must change nothing");
 
     let words = to(&second.to_string());
     new.run(&words.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
@@ -327,8 +331,8 @@ async fn a_database_goes_back_to_a_second() {
     assert_eq!(names(&users()), ["admin", "anna", "bert", "carl", "dora"]);
 }
 
-/// The job moves, and so does the primary: the next piece goes on where the last one ended. Logs that are gone are a gap, and
-/// a new backup.
+/// When the job or the primary moves, the next archive continues where the previous one ended. Purged logs
+/// cause a gap and a new full backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn any_node_goes_on_with_the_binary_logs() {
@@ -340,7 +344,7 @@ async fn any_node_goes_on_with_the_binary_logs() {
     world.run(&["backup", "key", "--out", &shelf.key]).unwrap();
     let made = world.json(&["backup", "now", "--to", &shelf.to]).unwrap();
     let id = made["id"].as_str().unwrap();
-    // What the job remembers: no node throws away what it has not saved.
+    // Set the job's saved position, so that no node purges logs that have not been archived.
     let mut server = world.server(&world.primary().await.unwrap()).await.unwrap();
     let memory = "INSERT INTO elpis.tjob_memory (name, value) VALUES ('backup', '{\"saved\":1}')";
     sqlx::raw_sql(memory).execute(&mut server).await.unwrap();
@@ -360,7 +364,7 @@ async fn any_node_goes_on_with_the_binary_logs() {
     world.run(&["user", "add", "anna", "--role", "reader"]).unwrap();
     save(&world, "n1", &shelf.to);
 
-    // Somebody throws logs away that were not saved.
+    // Manually purge logs that have not been archived.
     world.run(&["user", "add", "bert", "--role", "reader"]).unwrap();
     let mut server = world.server("n1").await.unwrap();
     sqlx::raw_sql("FLUSH BINARY LOGS").execute(&mut server).await.unwrap();
@@ -370,8 +374,8 @@ async fn any_node_goes_on_with_the_binary_logs() {
         if logs.len() == 1 {
             break;
         }
-        // One that a replica still reads stays.
-        assert!(begin.elapsed() < HEALED, "the logs are not purged");
+        // A log that a replica is still reading is not purged.
+        assert!(begin.elapsed() < HEALED, "the logs were not purged");
         let newest: String = logs.last().unwrap().try_get_unchecked(0).unwrap();
         let purge = sqlx::AssertSqlSafe(format!("PURGE BINARY LOGS TO '{newest}'"));
         sqlx::raw_sql(purge).execute(&mut server).await.unwrap();
@@ -397,13 +401,14 @@ async fn any_node_goes_on_with_the_binary_logs() {
     }
 }
 
-/// What the writers wrote: how many rows, and their sum.
+/// Returns the count and a checksum of the writers' rows.
 async fn rows(server: &mut sqlx::mysql::MySqlConnection) -> (i64, u64) {
     let sum = "SELECT COUNT(*), CAST(BIT_XOR(CRC32(id)) AS UNSIGNED) FROM elpis.fault_rows";
     sqlx::query_as(sum).fetch_one(server).await.unwrap()
 }
 
-/// Somebody has changed the wrong things, and wants yesterday back. The cluster opens its own backups without the key.
+/// Restores a running cluster to an earlier state. A cluster can decrypt its own backups without the
+/// operator's key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn a_cluster_goes_back_by_force_and_grows_again() {
@@ -417,18 +422,18 @@ async fn a_cluster_goes_back_by_force_and_grows_again() {
     let second = next_second().await.to_string();
     world.run(&["user", "add", "mallory", "--role", "admin"]).unwrap();
     let back = ["backup", "restore", made["id"].as_str().unwrap(), "--from", &shelf.to, "--yes", "--force"];
-    // Nothing was saved yet: the cluster does that first.
+    // No binary logs have been archived yet, so the cluster does that first.
     world.run(&[&back[..], &["--until", &second]].concat()).unwrap();
     assert_eq!(names(&world.json(&["user", "list"]).unwrap()), ["admin", "anna"]);
     world.run(&back).unwrap();
     assert_eq!(names(&world.json(&["user", "list"]).unwrap()), ["admin"]);
     world.run(&["dev", "up", "--detach", "--nodes", "2"]).unwrap();
-    // It acknowledges once its rows were compared with the primary's.
-    world.until("a second copy", HEALED, |status| status["database"]["mode"] == "sync").await.unwrap();
+    // The replica becomes semi-synchronous after its rows have been compared with the primary's.
+    world.until("a semi-synchronous replica", HEALED, |status| status["database"]["mode"] == "sync").await.unwrap();
     refused(&world, &[&back[..], &["--on", "n1"]].concat(), "has more than one node");
 }
 
-/// A target that is full, a process that is killed, a damaged byte, a lost end: none of it is a backup.
+/// A full destination, a killed process, a corrupt byte or a truncated file must never yield a valid backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn half_a_backup_is_none() {
@@ -445,7 +450,7 @@ async fn half_a_backup_is_none() {
     };
     refused(&world, &["backup", "now", "--to", "/nowhere"], "cannot be written to");
 
-    // No file may be larger than this: as on a full disk.
+    // Simulate a full disk with a file size limit.
     let program = dev::program().display().to_string();
     let now = format!("exec {program} backup now --to {} --dir {}", shelf.to, world.dir().display());
     let start = |before: &str| {
@@ -466,10 +471,10 @@ async fn half_a_backup_is_none() {
     }
     killed.kill().unwrap();
     killed.wait().unwrap();
-    assert_eq!((listed(), parts()), (serde_json::json!([]), 1), "what is left is no backup");
+    assert_eq!((listed(), parts()), (serde_json::json!([]), 1), "the leftovers must not be listed as a backup");
 
     let made = world.json(&["backup", "now", "--no-verify", "--to", &shelf.to]).unwrap();
-    assert_eq!((&made["verified"], parts()), (&false.into(), 1), "what was left is removed: {made}");
+    assert_eq!((&made["verified"], parts()), (&false.into(), 1), "the leftovers must be removed: {made}");
     let id = made["id"].as_str().unwrap();
     let verify = ["backup", "verify", id, "--from", &shelf.to];
     world.run(&verify).unwrap();
@@ -483,12 +488,12 @@ async fn half_a_backup_is_none() {
         assert_eq!(listed()[0]["verified"], false);
     }
     fs::write(shelf.data(id), &whole).unwrap();
-    // The data is whole, and not what the manifest says.
+    // The data is intact but does not match the manifest.
     let manifest = shelf.data(id).with_file_name("manifest.json");
     let mut changed: Value = serde_json::from_slice(&fs::read(&manifest).unwrap()).unwrap();
     changed["tables"]["tagent"]["rows"] = 7.into();
     fs::write(&manifest, changed.to_string()).unwrap();
     refused(&world, &verify, "tagent had 7 rows");
-    assert!(fs::read_dir(world.dir().join("n1/database/scratch")).is_err(), "nothing of it stays");
+    assert!(fs::read_dir(world.dir().join("n1/database/scratch")).is_err(), "temporary files were left behind");
     drop(shelf.place);
 }

@@ -1,4 +1,4 @@
-//! A disk that is full, and one that is nearly so: a small file system of its own for one node's database.
+//! Full and nearly full disks, using a small separate file system for one node's database.
 
 use super::dev;
 use super::world::{HEALED, World};
@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Size of the disk: critical below 5 % (51 MiB), full below 16 MiB.
+/// Size of the file system, in bytes. It is critical below 5% (51 MiB) free, and full below 16 MiB.
 const DISK: u64 = 1 << 30;
 const MIB: u64 = 1 << 20;
-/// Of the reserve file of a development cluster.
+/// Size of a development cluster's reserve file, in bytes.
 const RESERVE: u64 = 32 * MIB;
-/// A server that waits for room looks once a minute.
+/// Timeout for recovery. A server that is waiting for disk space checks only once per minute.
 const MINUTES: Duration = Duration::from_secs(180);
 
-/// An ext4 in a file, mounted on a node's database folder; gone at the end.
+/// A loop-mounted ext4 file system on a node's database directory. It is unmounted on drop.
 #[derive(Default)]
 struct Small {
     image: PathBuf,
@@ -27,7 +27,7 @@ struct Small {
 }
 
 impl Small {
-    /// Moves the folder's content there.
+    /// Mounts the file system on `folder` and moves the directory's contents onto it.
     fn mount(&mut self, image: &Path, folder: &Path) -> Result<()> {
         image.clone_into(&mut self.image);
         fs::File::create(image)?.set_len(DISK)?;
@@ -54,7 +54,7 @@ impl Small {
         Ok(found.blocks_available() * found.fragment_size())
     }
 
-    /// Takes all but so many bytes.
+    /// Fills the file system until only `leave` bytes are free.
     fn fill(&self, leave: u64) -> Result<()> {
         let file = fs::OpenOptions::new().create(true).append(true).open(self.file("filler"))?;
         let (mut length, mut piece) = (file.metadata()?.len(), 64 * MIB);
@@ -66,7 +66,7 @@ impl Small {
                 piece /= 2;
             }
         }
-        ensure!(self.free()? <= leave + MIB, "{} bytes are free", self.free()?);
+        ensure!(self.free()? <= leave + MIB, "{} bytes are still free", self.free()?);
         Ok(())
     }
 
@@ -79,7 +79,7 @@ impl Drop for Small {
     fn drop(&mut self) {
         let Some(folder) = &self.mounted else { return };
         if let Err(error) = tool("umount", &["-l", &folder.display().to_string()]) {
-            eprintln!("{} stays mounted: {error:#}", folder.display());
+            eprintln!("cannot unmount {}: {error:#}", folder.display());
         }
     }
 }
@@ -95,31 +95,33 @@ fn line<'a>(status: &'a Value, node: &str) -> &'a Value {
     nodes.and_then(|nodes| nodes.iter().find(|line| line["name"] == node)).unwrap_or(&Value::Null)
 }
 
-/// Until it does: on a busy machine an order may be in vain, as an heir that is late.
+/// Retries a switchover until `node` is the primary. On a busy machine it can fail, for example if the
+/// candidate lags.
 async fn lead(world: &World, node: &str) {
     let begin = Instant::now();
     let leads = |status: &Value| status["database"]["primary"] == node && well(status);
     while begin.elapsed() < MINUTES {
         if let Err(error) = world.run(&["database", "switchover", node]) {
-            println!("not yet: {}", error.to_string().lines().next().unwrap_or_default());
+            println!("switchover failed, retrying: {}", error.to_string().lines().next().unwrap_or_default());
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        if world.until("it leads", Duration::from_secs(15), leads).await.is_ok() {
+        if world.until("the node is the primary", Duration::from_secs(15), leads).await.is_ok() {
             return;
         }
     }
-    panic!("{node} does not lead{}", world.logs());
+    panic!("{node} did not become the primary{}", world.logs());
 }
 
-/// The disk of the primary runs full under writers: another node goes on without a lost row, the old one frees its
-/// reserve, follows again once there is room, and makes the reserve again. Then its disk is nearly full: it hands over
-/// before anything fails, is not led to, and nothing goes back and forth.
+/// The primary's disk fills up under write load. Another node takes over without losing a row. The old
+/// primary frees its reserve, replicates again once there is space, and recreates the reserve. Then its disk
+/// becomes nearly full: it hands over before anything fails, is not chosen again, and the primary does not
+/// flap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
     let _machine = super::turn();
     let scratch = tempfile::Builder::new().prefix("elpis-disk").tempdir().unwrap();
-    // In this order: the cluster goes, then the mount, then the folder.
+    // Declared in this order so that the cluster is dropped first, then the mount, then the directory.
     let mut small = Small::default();
     let mut world = World::up(&dev::program(), 3, Some(scratch.path().join("c"))).unwrap();
     world.write(3).await.unwrap();
@@ -129,12 +131,12 @@ async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
     world.run(&["dev", "kill", &node]).unwrap();
     if let Err(error) = small.mount(&scratch.path().join("image"), &world.dir().join(&node).join("database"))
     {
-        println!("skipped: this machine mounts no file system for the test: {error:#}");
+        println!("skipped: cannot mount a file system on this machine: {error:#}");
         return;
     }
     world.run(&["dev", "start", &node]).unwrap();
-    // A file below a file below the machine's disk: slow on a busy one.
-    world.until("three copies", MINUTES, well).await.unwrap();
+    // A loop-mounted file system is slow on a busy machine.
+    world.until("one primary and two replicas", MINUTES, well).await.unwrap();
     let kept = |status: &Value| line(status, &node)["disk"]["reserve_bytes"] == RESERVE;
     world.until("a reserve file", HEALED, kept).await.unwrap();
     lead(&world, &node).await;
@@ -147,16 +149,16 @@ async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
     let freed = |status: &Value| {
         let disk = &line(status, &node)["disk"];
         status["database"]["primary"] != node.as_str()
-            // Its line is written when it has opened.
+            // The failover entry is written once the new primary is writable.
             && status["database"]["moved"][0]["epoch"] == status["database"]["epoch"]
             && disk["reserve_bytes"] == 0
             && disk["reserve_wanted_bytes"] == RESERVE
     };
-    let status = world.until("another one leads, the reserve is freed", HEALED, freed).await.unwrap();
+    let status = world.until("another node is the primary and the reserve is freed", HEALED, freed).await.unwrap();
     let reason = status["database"]["moved"][0]["reason"].as_str().unwrap_or_default().to_owned();
     world.written_again(Instant::now(), HEALED).await.unwrap();
     println!(
-        "full: another one leads after {:?}, longest pause {:?}, {reason}",
+        "full: new primary after {:?}, longest pause {:?}, {reason}",
         begin.elapsed(),
         world.writers.longest_pause(begin)
     );
@@ -164,26 +166,26 @@ async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
         ["its disk is full", "its server ended", "it did not write"].contains(&reason.as_str()),
         "{reason}"
     );
-    // What was freed is enough to start and to follow.
+    // The freed reserve is enough to start the server and replicate.
     let position = |status: &Value, node: &str| line(status, node)["database"]["position"].as_u64();
     let reached = position(&status, status["database"]["primary"].as_str().unwrap());
     assert!(reached > Some(0), "{status}");
     let follows = |status: &Value| position(status, &node) >= reached;
-    world.until("the old primary follows", MINUTES, follows).await.unwrap();
+    world.until("the old primary is replicating", MINUTES, follows).await.unwrap();
     small.clear().unwrap();
-    let healed = world.until("well again", MINUTES, |status| well(status) && kept(status)).await;
-    println!("room again: well after {:?}", begin.elapsed());
+    let healed = world.until("healthy again", MINUTES, |status| well(status) && kept(status)).await;
+    println!("space freed: healthy after {:?}", begin.elapsed());
     healed.unwrap();
     world.judge().await.unwrap();
-    assert!(log().contains("is freed, so that the server can start"), "it is said");
-    assert_eq!(rebuilt(), before, "a full disk is no reason for a new copy");
+    assert!(log().contains("is freed, so that the server can start"), "freeing the reserve must be logged");
+    assert_eq!(rebuilt(), before, "a full disk must not cause a rebuild");
 
     lead(&world, &node).await;
     let epoch = world.status().await.unwrap()["database"]["epoch"].as_u64().unwrap();
     let begin = Instant::now();
     small.fill(40 * MIB).unwrap();
     let moved = |status: &Value| status["database"]["primary"] != node.as_str() && well(status);
-    let status = world.until("it hands over", MINUTES, moved).await.unwrap();
+    let status = world.until("the primary hands over", MINUTES, moved).await.unwrap();
     println!(
         "nearly full: handed over after {:?}, longest pause {:?}",
         begin.elapsed(),
@@ -196,11 +198,11 @@ async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
     assert!(text.contains("is nearly full") && text.contains("CRITICAL, "), "{text}");
     let refused = world.run(&["database", "switchover", &node]).unwrap_err().to_string();
     assert!(refused.contains("is nearly full"), "{refused}");
-    // Longer than the pause before the next move.
+    // Wait longer than the minimum interval between switchovers.
     tokio::time::sleep(Duration::from_secs(12)).await;
-    assert_eq!(world.status().await.unwrap()["database"]["epoch"], epoch + 1, "it stays where room is");
+    assert_eq!(world.status().await.unwrap()["database"]["epoch"], epoch + 1, "the primary must stay on the node with free space");
     small.clear().unwrap();
     let enough = |status: &Value| well(status) && line(status, &node)["disk"]["room"] == "enough";
-    world.until("room again", MINUTES, enough).await.unwrap();
+    world.until("enough free space again", MINUTES, enough).await.unwrap();
     world.judge().await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! A disk that refuses to keep what was written, by a preloaded library whose `fsync` fails.
+//! Disk write errors, simulated by a preloaded library that makes `fsync` fail.
 
 use super::dev;
 use super::world::{HEALED, World};
@@ -9,11 +9,12 @@ use serde_json::Value;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Starts in vain, a refused copy, a copy.
+/// Timeout that covers failed starts, a failed rebuild and a successful one.
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// The primary's server ends itself at the first error, another node goes on without a lost row, and the node is set
-/// aside with words until its disk takes what is written; then it gets a copy.
+/// The primary's server aborts at the first error, and another node takes over without losing a row. The
+/// failed node is excluded, with an event that explains why, until its disk accepts writes again. Its replica
+/// is then rebuilt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn a_disk_that_keeps_nothing_loses_nothing() {
@@ -37,14 +38,14 @@ async fn a_disk_that_keeps_nothing_loses_nothing() {
         let database = &status["database"];
         database["primary"] != node.as_str() && database["moved"][0]["epoch"] == database["epoch"]
     };
-    let status = world.until("another one leads", HEALED, moved).await.unwrap();
+    let status = world.until("another node is the primary", HEALED, moved).await.unwrap();
     world.written_again(Instant::now(), HEALED).await.unwrap();
     let pause = world.writers.longest_pause(begin);
     println!("fsync fails: longest pause {pause:?}, {}", status["database"]["moved"][0]["reason"]);
     let log = std::fs::read_to_string(folder.join("log/mariadbd.log")).unwrap();
     assert!(
         log.contains("returned 5") || log.contains("Errcode: 5") || log.contains("EIO"),
-        "it was the disk"
+        "the server must have failed with EIO"
     );
 
     let said = async {
@@ -60,9 +61,9 @@ async fn a_disk_that_keeps_nothing_loses_nothing() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, said).await.unwrap_or_else(|_| panic!("nothing is said{}", world.logs()));
-    println!("set aside with words after {:?}", begin.elapsed());
-    // Nobody gives it the primary's place, and nothing waits for it.
+    tokio::time::timeout(PATIENCE, said).await.unwrap_or_else(|_| panic!("no event reports the disk error{}", world.logs()));
+    println!("disk error reported after {:?}", begin.elapsed());
+    // The failed node is not promoted, and commits do not wait for it.
     let status = world.status().await.unwrap();
     assert!(
         status["database"]["primary"] != node.as_str() && status["database"]["mode"] == "sync",
@@ -70,6 +71,6 @@ async fn a_disk_that_keeps_nothing_loses_nothing() {
     );
 
     std::fs::remove_file(folder.join("database/eio")).unwrap();
-    world.until("it gets a copy", PATIENCE, well).await.unwrap();
+    world.until("the replica is rebuilt", PATIENCE, well).await.unwrap();
     world.judge().await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! The faults: what is done, and what must come of it beside [`World::judge`].
+//! Database faults: how each is injected, and what it must lead to in addition to
+//! [`DatabaseCluster::verify`].
 
 use super::world::{HEALED, World};
 use super::writers::well;
@@ -9,50 +10,55 @@ use sqlx::Executor;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How long a lock is held, and gates stand still.
+/// How long a lock is held or the database proxies are paused.
 const LOCKED: Duration = Duration::from_secs(3);
 
-/// A fault of a cluster of three.
+/// A fault in a three-node cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// SIGKILL of the primary's server.
+    /// SIGKILL to the primary's server.
     Kill,
-    /// SIGSTOP of it for so many seconds.
+    /// SIGSTOP to the primary's server, for this many seconds.
     Stop(u64),
-    /// SIGTERM of it, by hand.
+    /// SIGTERM to the primary's server, as an operator would send it.
     Term,
-    /// Every process of the primary's node at once, and back after a while.
+    /// All processes of the primary's node are killed at once and restarted later.
     Host,
-    /// Its node agent stands still while its server works: Raft is cut, SQL is not.
+    /// The primary's node daemon is paused while its server keeps working: Raft is interrupted, but SQL is
+    /// not.
     Agent,
-    /// Its gate stands still: nobody gets to it, and its acknowledgements do not come.
+    /// The primary's database proxy is paused: clients cannot reach the primary, and no acknowledgements
+    /// arrive.
     Gate,
-    /// Both servers that acknowledge.
+    /// Both semi-synchronous replicas are killed.
     Ackers,
-    /// An acknowledging server applies nothing any more.
+    /// A semi-synchronous replica stops applying transactions.
     SqlThread,
-    /// A lock lets an acknowledging server apply nothing, and the primary's server falls meanwhile.
+    /// A lock blocks a semi-synchronous replica from applying transactions, and meanwhile the primary's
+    /// server crashes.
     Lagging,
-    /// The gates of both that acknowledge stand still: what the primary commits gets to nobody, while Raft works.
+    /// The database proxies of both semi-synchronous replicas are paused: commits reach no replica, while
+    /// Raft keeps working.
     AckPath,
-    /// Somebody writes into a replica.
+    /// A row is written directly to a replica.
     Errant,
-    /// The primary's node and one that acknowledges: no majority, and nothing may be promoted until one is back.
+    /// The nodes of the primary and of one semi-synchronous replica are killed. There is no quorum, so
+    /// nothing may be promoted until one of them returns.
     HostAndAcker,
-    /// No master for three seconds, the primary well.
+    /// The cluster has no master for three seconds while the primary is healthy.
     NoMaster,
-    /// The primary's server again and again.
+    /// The primary's server is killed repeatedly.
     CrashLoop,
-    /// The primary's server, and the master's node agent so many milliseconds later.
+    /// The primary's server is killed, and the master's node daemon this many milliseconds later.
     MasterToo(u64),
-    /// All nodes at once, back in another order.
+    /// All nodes are killed at once and restarted in a different order.
     PowerCut(usize),
-    /// By order, to another node.
+    /// A planned switchover to another node.
     Switchover,
 }
 
 impl Fault {
-    /// All of them, each once.
+    /// Returns every fault once.
     pub(crate) fn all() -> Vec<Fault> {
         let mut all = vec![Fault::Kill, Fault::Stop(6), Fault::Term, Fault::Host, Fault::Agent, Fault::Gate];
         all.extend([Fault::Ackers, Fault::SqlThread, Fault::Errant, Fault::HostAndAcker, Fault::NoMaster]);
@@ -76,7 +82,7 @@ impl Fault {
         }
     }
 
-    /// A primary was lost or moved: writing stops and goes on.
+    /// Returns whether the fault replaces the primary, which interrupts writes.
     pub(crate) fn moves(self) -> bool {
         use Fault::*;
         matches!(
@@ -86,16 +92,17 @@ impl Fault {
     }
 }
 
-/// What a run gave.
+/// The measurements of one fault.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
-    /// From the fault to the next acknowledged row; of a switchover and a paused node agent, the longest time without one.
+    /// Time from the fault to the next acknowledged row. For a switchover or a paused node daemon, the
+    /// longest time without one.
     pub(crate) written_ms: Option<u128>,
-    /// From the fault to a primary with two that acknowledge.
+    /// Time from the fault until there is a primary with two semi-synchronous replicas.
     pub(crate) healed_ms: u128,
 }
 
-/// Does it, waits until all is well again, and judges.
+/// Injects a fault, waits until the database is healthy again, and verifies the data.
 pub(crate) async fn run(world: &World, fault: Fault) -> Result<Seen> {
     world.healed().await?;
     let primary = world.primary().await?;
@@ -125,13 +132,13 @@ async fn strike(
             let pid = world.pid(primary, "mariadbd")?;
             let written = world.written_again(begin, limit).await?;
             sleep(Duration::from_secs(seconds).saturating_sub(begin.elapsed())).await;
-            // It is killed by its node agent long before; if not it wakes up now.
+            // The node daemon normally kills the server long before this. If not, resume it now.
             let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), SIGCONT);
             return Ok((begin, Some(written)));
         }
         Fault::Host => {
             world.run(&["dev", "kill", primary])?;
-            // What was written while the command started says nothing.
+            // Ignore rows that were written while the command was starting.
             begin = Instant::now();
             let written = world.written_again(begin, limit).await?;
             sleep(Duration::from_secs(1)).await;
@@ -145,7 +152,7 @@ async fn strike(
             let written = world.written_again(Instant::now(), limit).await;
             world.signal(primary, "node", SIGCONT)?;
             moved.and(written)?;
-            // Its gate goes on for as long as the lease does.
+            // The database proxy keeps working until the lease expires.
             return Ok((begin, Some(world.writers.longest_pause(begin))));
         }
         Fault::Gate => {
@@ -157,22 +164,22 @@ async fn strike(
             }
             let written = world.written_again(begin, limit).await?;
             let after = world.status().await?["database"]["epoch"].as_u64();
-            ensure!(after == Some(epoch), "the primary was replaced though it was well");
+            ensure!(after == Some(epoch), "the primary was replaced although it was healthy");
             return Ok((begin, Some(written)));
         }
         Fault::SqlThread => {
-            let acker = world.ackers().await?.pop().context("nobody acknowledges")?;
+            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
             world.server(&acker).await?.execute("STOP SLAVE SQL_THREAD").await?;
         }
         Fault::Lagging => {
-            let acker = world.ackers().await?.pop().context("nobody acknowledges")?;
+            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
             let mut lock = world.server(&acker).await?;
             lock.execute("FLUSH TABLES WITH READ LOCK").await?;
             sleep(Duration::from_secs(1)).await;
             begin = Instant::now();
             world.signal(primary, "mariadbd", SIGKILL)?;
             sleep(LOCKED).await;
-            // Its supervisor may have ended the session.
+            // The supervisor may have closed the session.
             let _ = lock.execute("UNLOCK TABLES").await;
         }
         Fault::AckPath => {
@@ -184,22 +191,22 @@ async fn strike(
             }
             sleep(LOCKED).await;
             for gate in gates {
-                // One that hung for long was killed and started anew.
+                // A proxy that hung for long enough has been killed and restarted.
                 let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(gate), SIGCONT);
             }
             world.written_again(Instant::now(), limit).await?;
             return Ok((begin, Some(world.writers.longest_pause(begin))));
         }
         Fault::Errant => {
-            let acker = world.ackers().await?.pop().context("nobody acknowledges")?;
+            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
             let row = "INSERT INTO elpis.fault_rows (id) VALUES (18446744073709551000)";
             world.server(&acker).await?.execute(row).await?;
-            // A copy is made anew of the primary's.
+            // The replica is rebuilt from the primary.
             sleep(Duration::from_secs(1)).await;
-            world.until("the astray copy is away", HEALED, |status| !well(status)).await?;
+            world.until("the diverged replica is out of service", HEALED, |status| !well(status)).await?;
         }
         Fault::HostAndAcker => {
-            let acker = world.ackers().await?.pop().context("nobody acknowledges")?;
+            let acker = world.ackers().await?.pop().context("the ack set is empty")?;
             world.run(&["dev", "kill", primary])?;
             world.run(&["dev", "kill", &acker])?;
             sleep(Duration::from_secs(4)).await;
@@ -218,11 +225,11 @@ async fn strike(
             for node in &others {
                 world.signal(node, "node", SIGCONT)?;
             }
-            ensure!(world.pid(primary, "mariadbd")? == server, "the primary was killed without a master");
+            ensure!(world.pid(primary, "mariadbd")? == server, "the primary was killed while there was no master");
             let after = world.until("a master", HEALED, |_| true).await?;
             ensure!(
                 after["database"]["epoch"] == epoch,
-                "somebody was promoted without a master: {}",
+                "a replica was promoted while there was no master: {}",
                 after["database"]
             );
         }
@@ -231,7 +238,7 @@ async fn strike(
             let written = world.written_again(begin, limit).await?;
             for _ in 0..3 {
                 sleep(Duration::from_millis(700)).await;
-                // It may not be back yet.
+                // The server may not have restarted yet.
                 let _ = world.signal(primary, "mariadbd", SIGKILL);
             }
             return Ok((begin, Some(written)));
@@ -264,19 +271,20 @@ async fn strike(
             return Ok((begin, Some(world.written_again(begin, HEALED).await?)));
         }
         Fault::Switchover => {
-            let to = world.ackers().await?.pop().context("nobody acknowledges")?;
+            let to = world.ackers().await?.pop().context("the ack set is empty")?;
             world.run(&["database", "switchover", &to])?;
             let moved = |status: &Value| {
                 status["database"]["primary"] == to.as_str() && status["database"]["failing_over"] == false
             };
-            world.until("the new primary is the one asked for", limit, moved).await?;
+            world.until("the requested node is the primary", limit, moved).await?;
             world.written_again(Instant::now(), limit).await?;
-            // The order comes first, the pause later.
+            // Writes pause some time after the request, not immediately.
             return Ok((begin, Some(world.writers.longest_pause(begin))));
         }
     }
     let written = if fault.moves() { Some(world.written_again(begin, limit).await?) } else { None };
-    // A server that falls together with its node agent is started again in its epoch: nobody saw it fall.
+    // A server that dies together with its node daemon is restarted in the same epoch, because its failure
+    // was never observed.
     if fault.moves() && !matches!(fault, Fault::Gate | Fault::MasterToo(_)) {
         let moved = |status: &Value| status["database"]["epoch"].as_u64() > Some(epoch);
         world.until("a new epoch", limit, moved).await?;

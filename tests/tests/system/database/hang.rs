@@ -1,4 +1,4 @@
-//! Commits that nobody can acknowledge any more, though the one who acknowledges is there.
+//! Commits that can never be acknowledged although the semi-synchronous replica is connected.
 
 use super::dev;
 use super::world::{HEALED, World};
@@ -8,13 +8,15 @@ use sqlx::{Connection, Executor};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Of a hang: 3 s until it is seen, 2 until the primary is to be replaced, 3 in which the dead heir might come back, a start.
+/// Timeout for recovery from a hang: 3 s to detect it, 2 s until the primary is to be replaced, 3 s in which
+/// the dead candidate may return, and a server start.
 const WRITTEN: Duration = Duration::from_secs(40);
 
-/// The only replica that is left connects again behind commits that it has received and not acknowledged: it is sent
-/// nothing that it could acknowledge. MariaDB writes two groups of commits and not a third while the first one waits, so
-/// nothing new comes either. Of two nodes the other one takes over. Of three, one of them dead, nobody can but the hanging
-/// primary, for the dead one might hold more: its server starts anew.
+/// The only remaining replica reconnects after commits that it has received but not acknowledged, so it is
+/// sent nothing that it could acknowledge. MariaDB writes two commit groups but no third while the first is
+/// waiting, so nothing new arrives either. With two nodes, the other node takes over. With three nodes of
+/// which one is dead, only the hung primary is eligible, because the dead node might have more data, so its
+/// server is restarted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn commits_that_nobody_can_acknowledge_any_more_do_not_stop_the_database() {
@@ -29,7 +31,7 @@ async fn commits_that_nobody_can_acknowledge_any_more_do_not_stop_the_database()
             let work = all.iter().filter(|node| node["database"]["works"] == true).count();
             status["database"]["mode"] == "sync" && ackers + 1 == nodes && work == nodes
         };
-        world.until("all acknowledge", HEALED, sync).await.unwrap();
+        world.until("all replicas are semi-synchronous", HEALED, sync).await.unwrap();
         let (primary, ackers) = (world.primary().await.unwrap(), world.ackers().await.unwrap());
         if let Some(far) = ackers.get(1) {
             world.run(&["dev", "kill", far]).unwrap();
@@ -37,17 +39,18 @@ async fn commits_that_nobody_can_acknowledge_any_more_do_not_stop_the_database()
         let begin = hung(&world, &primary, &ackers[0]).await.unwrap();
         let again = world.written_again(begin, WRITTEN).await.unwrap();
         let leads = world.primary().await.unwrap();
-        println!("{nodes} nodes: written again after {again:?}, {leads} leads after {primary}");
-        assert_eq!(leads == primary, nodes == 3, "{leads} leads after {primary}");
+        println!("{nodes} nodes: writes resumed after {again:?}, primary was {primary} and is now {leads}");
+        assert_eq!(leads == primary, nodes == 3, "primary was {primary} and is now {leads}");
         if let Some(far) = ackers.get(1) {
             world.run(&["dev", "start", far]).unwrap();
         }
-        world.until("all acknowledge again", HEALED, sync).await.unwrap();
+        world.until("all replicas are semi-synchronous again", HEALED, sync).await.unwrap();
         world.judge().await.unwrap();
     }
 }
 
-/// Brings it about, in several tries: the replica's supervisor is quick to let it acknowledge again.
+/// Provokes the hang. This can take several attempts, because the replica's supervisor quickly re-enables
+/// semi-sync.
 async fn hung(world: &World, primary: &str, near: &str) -> Result<Instant> {
     for _ in 0..10 {
         let mut replica = world.server(near).await?;
@@ -65,5 +68,5 @@ async fn hung(world: &World, primary: &str, near: &str) -> Result<Instant> {
             return Ok(begin);
         }
     }
-    bail!("the replica never connected behind what waited: this shows nothing{}", world.logs())
+    bail!("the replica never reconnected after the waiting commits, so the test proves nothing{}", world.logs())
 }

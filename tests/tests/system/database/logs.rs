@@ -1,4 +1,4 @@
-//! Binary logs: which go, and which stay.
+//! Binary log retention and purging.
 
 use super::dev;
 use super::world::{HEALED, World};
@@ -6,8 +6,8 @@ use anyhow::{Context, Result};
 use sqlx::{Executor, Row};
 use std::time::{Duration, Instant};
 
-/// Binary logs go when every copy has applied them, wait for a copy that is away, and one that has waited in vain is made
-/// anew.
+/// Binary logs are purged once every replica has applied them, and are retained for an unreachable replica. A
+/// replica whose logs are gone is rebuilt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn binary_logs_stay_for_as_long_as_a_copy_needs_them() {
@@ -24,22 +24,22 @@ async fn binary_logs_stay_for_as_long_as_a_copy_needs_them() {
             }
         }
     };
-    tokio::time::timeout(HEALED, purged).await.expect("binary logs that every copy has applied go");
+    tokio::time::timeout(HEALED, purged).await.expect("binary logs that every replica has applied are purged");
 
     let away = world.ackers().await.unwrap().pop().unwrap();
     world.run(&["dev", "kill", &away]).unwrap();
     let stay: Vec<String> = nodes.iter().filter(|node| **node != away).cloned().collect();
     let first = binary_logs(&world, &stay[0]).await.unwrap()[0].clone();
     begin_new(&world, &stay).await.unwrap();
-    // Two looks of each supervisor, ten seconds apart, in which nothing may go.
+    // Cover two polls of each supervisor, ten seconds apart, during which nothing may be purged.
     tokio::time::sleep(Duration::from_secs(25)).await;
     for node in &stay {
         let logs = binary_logs(&world, node).await.unwrap();
-        assert!(logs.len() > 3, "{node} purged what {away} needs: {logs:?}");
+        assert!(logs.len() > 3, "{node} purged logs that {away} needs: {logs:?}");
     }
     assert_eq!(binary_logs(&world, &stay[0]).await.unwrap()[0], first);
 
-    // What the limit does after days is done by hand.
+    // Purge manually, as the retention limit would after several days.
     let newest = begin_new(&world, &stay).await.unwrap();
     for (node, newest) in stay.iter().zip(&newest) {
         let purge = sqlx::AssertSqlSafe(format!("PURGE BINARY LOGS TO '{newest}'"));
@@ -48,11 +48,11 @@ async fn binary_logs_stay_for_as_long_as_a_copy_needs_them() {
     world.run(&["dev", "start", &away]).unwrap();
     world.healed().await.unwrap();
     let log = std::fs::read_to_string(world.dir().join(&away).join("log/node.log")).unwrap();
-    assert!(log.contains("Rebuild"), "{away} was not made anew");
+    assert!(log.contains("Rebuild"), "{away} was not rebuilt");
     world.judge().await.unwrap();
 }
 
-/// What was not saved beside a backup yet stays, although no copy needs it.
+/// Logs that have not been archived with a backup are retained, even if no replica needs them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn binary_logs_wait_for_backups() {
@@ -72,7 +72,7 @@ async fn binary_logs_wait_for_backups() {
     let mut server = world.server("n1").await.unwrap();
     let last = "SELECT CAST(SUBSTRING_INDEX(@@gtid_binlog_pos, '-', -1) AS UNSIGNED)";
     let last: u64 = sqlx::raw_sql(last).fetch_one(&mut server).await.unwrap().try_get_unchecked(0).unwrap();
-    // What comes next is in the same log, and not saved.
+    // The next rows go into the same log and are not archived.
     world.written_again(Instant::now(), HEALED).await.unwrap();
     begin_new(&world, &nodes).await.unwrap();
     let first_after = async |log: &str| {
@@ -82,7 +82,7 @@ async fn binary_logs_wait_for_backups() {
             if first.as_str() >= log {
                 return first;
             }
-            assert!(begin.elapsed() < HEALED, "what is saved goes: {first} is there");
+            assert!(begin.elapsed() < HEALED, "archived logs were not purged: {first} still exists");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
@@ -93,14 +93,14 @@ async fn binary_logs_wait_for_backups() {
     first_after(&newest).await;
 }
 
-/// Names of a server's binary logs, oldest first.
+/// Returns the names of a server's binary logs, oldest first.
 async fn binary_logs(world: &World, node: &str) -> Result<Vec<String>> {
     let mut server = world.server(node).await?;
     let rows = sqlx::raw_sql("SHOW BINARY LOGS").fetch_all(&mut server).await?;
     rows.iter().map(|row| Ok(row.try_get_unchecked(0)?)).collect()
 }
 
-/// Begins new ones, three on each node, with rows in between; the answer is the newest of each.
+/// Rotates the binary logs three times on each node, with writes in between. Returns each node's newest log.
 async fn begin_new(world: &World, nodes: &[String]) -> Result<Vec<String>> {
     for _ in 0..3 {
         for node in nodes {

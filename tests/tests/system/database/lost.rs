@@ -1,4 +1,4 @@
-//! Nodes that never come back, and the operator's choice.
+//! Recovery by an operator after the primary's node is permanently lost.
 
 use super::dev;
 use super::world::{HEALED, World};
@@ -6,9 +6,9 @@ use super::writers::well;
 use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
 use std::time::{Duration, Instant};
 
-/// Both replicas are killed, so the primary goes on alone; its node is lost with its disk before the others have all.
-/// Nobody is promoted by itself; an operator gives it up by name, the cluster writes again, the third follows, and what
-/// comes back under the old name is a new node.
+/// Both replicas hang, so the primary continues alone. Its node and disk are then lost before the replicas
+/// have caught up. No replica is promoted automatically. After an operator declares the node lost by name,
+/// writes resume and the third node replicates. The node that returns under the old name is treated as new.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn the_last_primary_is_given_up() {
@@ -25,12 +25,12 @@ async fn the_last_primary_is_given_up() {
         assert!(error.contains(why), "{error}");
     };
     refused(&["database", "adopt", &stays, "--without", &primary, "--confirm", &primary], "lives");
-    // Their nodes vote on, their servers hang.
+    // The replicas' servers hang while their nodes keep voting.
     for node in [&stays, &late] {
         world.signal(node, "mariadbd", SIGSTOP).unwrap();
     }
     world
-        .until("the primary goes on alone", HEALED, |status| status["database"]["mode"] == "single")
+        .until("the primary continues alone", HEALED, |status| status["database"]["mode"] == "single")
         .await
         .unwrap();
     world.written_again(Instant::now(), HEALED).await.unwrap();
@@ -41,21 +41,21 @@ async fn the_last_primary_is_given_up() {
     }
     let waits =
         |status: &serde_json::Value| status["database"]["waits"]["nodes"] == serde_json::json!([primary]);
-    let waiting = world.until("the wait is said", HEALED, waits).await.unwrap();
+    let waiting = world.until("the status names the node that the database is waiting for", HEALED, waits).await.unwrap();
     let epoch = waiting["database"]["epoch"].as_u64().unwrap();
     let known = &waiting["database"]["waits"]["positions"][0];
     assert!(known["node"] == primary.as_str() && known["position"].as_u64() > Some(0), "{known}");
-    assert_eq!(waiting["database"]["waits"]["command"], "", "too early for a way out");
+    assert_eq!(waiting["database"]["waits"]["command"], "", "a recovery command must not be suggested yet");
     let text = world.run(&["cluster", "status"]).unwrap();
     assert!(text.contains("NO PRIMARY") && text.contains("must come back"), "{text}");
 
-    // Nobody promotes anything by itself.
+    // No replica is promoted automatically.
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(world.status().await.unwrap()["database"]["epoch"].as_u64(), Some(epoch));
     refused(&["database", "adopt", &stays, "--without", &primary], "nothing was changed");
     refused(&["database", "adopt", &stays, "--without", &primary, "--confirm", &stays], "to confirm");
     refused(&["database", "adopt", &stays, "--without", &late, "--confirm", &primary], "lives");
-    // The one that has most; the other is refused when it has less.
+    // Choose the replica that has received the most. The other is rejected if it has less.
     let status = world.status().await.unwrap();
     let of = |name: &str| {
         let nodes = status["nodes"].as_array().unwrap();
@@ -73,16 +73,16 @@ async fn the_last_primary_is_given_up() {
         world.json(&["database", "adopt", best, "--without", &primary, "--confirm", &primary]).unwrap();
     assert_eq!((&done["done"], &done["primary"]), (&true.into(), &primary.as_str().into()), "{done}");
     let again = world.written_again(begin, HEALED).await.unwrap();
-    println!("adopted: written again after {again:?}; {}", done["text"]);
+    println!("adopted: writes resumed after {again:?}; {}", done["text"]);
     let both = |status: &serde_json::Value| {
         status["database"]["primary"] == best.as_str() && status["database"]["mode"] == "sync"
     };
-    let status = world.until("the third follows and acknowledges", HEALED, both).await.unwrap();
+    let status = world.until("the third node is a semi-synchronous replica", HEALED, both).await.unwrap();
     assert_eq!(status["database"]["ack_set"], serde_json::json!([less]), "{status}");
     assert!(status["database"]["waits"].is_null(), "{status}");
 
-    // The node is back without its copy: it takes one from the new primary, and never leads by itself.
+    // The node returns without its database. It copies the new primary's, and is not promoted automatically.
     world.run(&["dev", "start", &primary]).unwrap();
-    world.until("all three", HEALED, well).await.unwrap();
+    world.until("all three nodes are healthy", HEALED, well).await.unwrap();
     assert_eq!(&world.primary().await.unwrap(), best);
 }

@@ -1,4 +1,4 @@
-//! A dead node's place is taken by a new machine.
+//! Replacing a dead node with a new machine.
 
 use super::dev;
 use super::survivor::{all_work, join_anew};
@@ -11,8 +11,8 @@ fn node(status: &Value, name: &str) -> Value {
     nodes.into_iter().find(|node| node["name"] == name).unwrap_or_default()
 }
 
-/// A node dies with its disk under writers. While it lived its place was refused; then a newcomer takes place, name and
-/// vote, and the master never votes alone meanwhile.
+/// A node and its disk fail under write load. Replacing it is rejected while it is alive. Afterwards a new
+/// machine takes over its name and vote, and the master is never the only voter in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn a_newcomer_takes_the_place_of_a_dead_node() {
@@ -29,19 +29,19 @@ async fn a_newcomer_takes_the_place_of_a_dead_node() {
 
     world.run(&["dev", "kill", &dead]).unwrap();
     let down = |status: &Value| node(status, &dead)["state"] == "down" && status["master"].is_string();
-    world.until("it is down", HEALED, down).await.unwrap();
+    world.until("the node is down", HEALED, down).await.unwrap();
     let begin = Instant::now();
     join_anew(&world, &dead, &["node", "replace", &dead]).await;
     let status = world
-        .until("three nodes work", Duration::from_secs(180), |status| {
-            // The dead one's vote goes when the newcomer has one.
+        .until("three nodes are healthy", Duration::from_secs(180), |status| {
+            // The dead node's vote is removed only once the new node has one.
             let reason = status["reason"].as_str().unwrap_or_default();
             assert!(!reason.contains("of 1 voters"), "{status}");
             all_work(status)
         })
         .await
         .unwrap();
-    println!("replaced: all well after {:?}", begin.elapsed());
+    println!("replaced: healthy after {:?}", begin.elapsed());
     let after = node(&status, &dead);
     assert!(after["id"].as_u64() > before["id"].as_u64(), "{before} {after}");
     assert!(after["session"].as_u64() > before["session"].as_u64(), "{before} {after}");

@@ -1,4 +1,4 @@
-//! The majority is lost for good, and the operator's way on with one node.
+//! Recovery from one surviving node after the quorum is permanently lost.
 
 use super::dev;
 use super::world::{HEALED, World};
@@ -10,10 +10,10 @@ use std::fs;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// Rows that are acknowledged before the disaster.
+/// Number of rows acknowledged before the failure.
 const ROWS: usize = 1_500;
 
-/// What a node itself says, master or not.
+/// Returns a node's own status, whether or not it knows a master.
 async fn says(world: &World, node: &str) -> Value {
     let socket = world.dir().join(node).join("run/node.sock");
     let asked = elpis_node_api::request::<Value>(&socket, Method::GET, "/v1/status", None::<&()>);
@@ -27,7 +27,7 @@ async fn until_says(world: &World, node: &str, what: &str, good: impl Fn(&Value)
         if good(&seen) {
             return seen;
         }
-        assert!(begin.elapsed() < HEALED, "not in time: {what}; last: {seen}{}", world.logs());
+        assert!(begin.elapsed() < HEALED, "timed out waiting for: {what}; last status: {seen}{}", world.logs());
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -39,23 +39,24 @@ async fn rows(world: &World, node: &str) -> BTreeSet<u64> {
     rows.into_iter().collect()
 }
 
-/// Empties a node's data folder and lets it join under its old name, with the words of this command.
+/// Empties a node's data directory and joins it under its old name, using the join code that `command`
+/// prints.
 pub(crate) async fn join_anew(world: &World, node: &str, command: &[&str]) {
     let folder = world.dir().join(node);
     fs::remove_dir_all(&folder).unwrap();
     for name in ["run", "log"] {
         fs::create_dir_all(folder.join(name)).unwrap();
     }
-    until_says(world, node, "it starts empty", |seen| seen["state"] == "no-cluster").await;
+    until_says(world, node, "the node starts without a cluster", |seen| seen["state"] == "no-cluster").await;
     let offer = world.json(command).unwrap();
     let words: Vec<&str> = offer["words"].as_str().unwrap().split(' ').collect();
     let join = [&["join", "--on", node, offer["address"].as_str().unwrap()], words.as_slice()].concat();
     world.run(&join).unwrap();
-    // The supervisor of the test starts its servers then.
+    // This marker makes the development supervisor start the node's services.
     fs::write(folder.join("member"), "").unwrap();
 }
 
-/// Three nodes, their copies and all their servers.
+/// Returns whether three nodes, their databases and all their services are healthy.
 pub(crate) fn all_work(status: &Value) -> bool {
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
     let up = |node: &Value| {
@@ -66,9 +67,9 @@ pub(crate) fn all_work(status: &Value) -> bool {
     well(status) && nodes.len() == 3 && nodes.iter().all(up) && status["can_lose"] == 1
 }
 
-/// Two of three nodes are lost under writers, one of them with its disk. Nothing happens by itself; by order the third goes
-/// on alone with every row that it had. The other one comes back with its old disk and is refused in words; reset, both
-/// join again under their old names, and work.
+/// Two of three nodes fail under write load, one of them with its disk. Nothing happens automatically. On an
+/// operator's command, the third continues alone with every row that it had. The other node returns with its
+/// old disk and is rejected with an explanation. After a reset, both rejoin under their old names and work.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn one_survivor_goes_on_when_the_majority_is_lost() {
@@ -103,12 +104,12 @@ async fn one_survivor_goes_on_when_the_majority_is_lost() {
         let names = seen["majority"]["missing"].as_array().cloned().unwrap_or_default();
         names.len() == 2 && seen["master"].is_null()
     };
-    let seen = until_says(&world, &stays, "who is missing is said", missing).await;
-    assert_eq!(seen["majority"]["command"], "", "too early for a way out: {seen}");
+    let seen = until_says(&world, &stays, "the missing nodes are reported", missing).await;
+    assert_eq!(seen["majority"]["command"], "", "a recovery command must not be suggested yet: {seen}");
     assert!(seen["reason"].as_str().unwrap().contains("1 of 3 voters answers"), "{seen}");
     let text = world.run(&["cluster", "status", "--on", &stays]).unwrap();
     assert!(text.contains("NO MAJORITY") && text.contains(&burnt), "{text}");
-    // Nothing happens by itself.
+    // Nothing happens automatically.
     sleep(Duration::from_secs(4)).await;
     let seen = says(&world, &stays).await;
     assert_eq!((&seen["master"], &seen["database"]["epoch"]), (&Value::Null, &epoch.into()), "{seen}");
@@ -128,9 +129,9 @@ async fn one_survivor_goes_on_when_the_majority_is_lost() {
     assert_eq!((&done["done"], &done["generation"]), (&true.into(), &2.into()), "{done}");
     assert!(done["may_lose"].is_u64(), "{done}");
     let again = world.written_again(begin, HEALED).await.unwrap();
-    println!("recovered: written again after {again:?}; {}", done["text"]);
+    println!("recovered: writes resumed after {again:?}; {}", done["text"]);
     let status = world
-        .until("it leads alone", HEALED, |status| {
+        .until("the survivor is the primary and owns all shards", HEALED, |status| {
             status["database"]["primary"] == stays.as_str() && status["shards"]["owned"] == 4096
         })
         .await
@@ -142,30 +143,30 @@ async fn one_survivor_goes_on_when_the_majority_is_lost() {
     assert!(world.dir().join(&stays).join("raft.redb.before-recovery-2").is_file());
     assert!(!world.dir().join(&stays).join("recovery.json").exists());
     let after = rows(&world, &stays).await;
-    assert!(had.is_subset(&after), "{} rows that it had are gone", had.difference(&after).count());
+    assert!(had.is_subset(&after), "{} rows that the survivor had are missing", had.difference(&after).count());
     let gone: BTreeSet<u64> = acknowledged.iter().copied().filter(|row| !after.contains(row)).collect();
-    println!("{} rows acknowledged before, {} of them on lost nodes alone", acknowledged.len(), gone.len());
+    println!("{} rows acknowledged before the failure, {} of them only on lost nodes", acknowledged.len(), gone.len());
     assert!(gone.is_disjoint(&had));
     world.writers.forget(&gone);
 
-    // It comes back with its old disk.
+    // The old primary returns with its old disk.
     world.run(&["dev", "start", &primary]).unwrap();
     let given_up = |seen: &Value| seen["state"] == "given-up";
-    let out = until_says(&world, &primary, "it knows that it was given up", given_up).await;
+    let out = until_says(&world, &primary, "the node knows that it was declared lost", given_up).await;
     assert!(out["reason"].as_str().unwrap().contains("empty its data folder and join it again"), "{out}");
     let text = world.run(&["cluster", "status", "--on", &primary]).unwrap();
     assert!(text.contains("it is in generation 2 now"), "{text}");
-    assert!(world.server(&primary).await.is_err(), "its database server is started");
+    assert!(world.server(&primary).await.is_err(), "its database server must not be running");
     let log = fs::read_to_string(world.dir().join(&stays).join("log/node.log")).unwrap();
     assert!(log.contains("refused a node of an earlier generation"), "{log}");
     world.written_again(Instant::now(), HEALED).await.unwrap();
     assert_eq!(world.status().await.unwrap()["nodes"].as_array().unwrap().len(), 1);
 
-    // Both machines, reset, under their old names.
+    // Reset both machines and rejoin them under their old names.
     fs::write(world.dir().join(&burnt).join("down"), "").unwrap();
     join_anew(&world, &burnt, &["cluster", "add-node"]).await;
     world
-        .until("the first newcomer acknowledges", HEALED, |status| {
+        .until("the first rejoined node is a semi-synchronous replica", HEALED, |status| {
             status["database"]["ack_set"] == serde_json::json!([burnt])
                 && status["database"]["mode"] == "sync"
         })
@@ -173,11 +174,11 @@ async fn one_survivor_goes_on_when_the_majority_is_lost() {
         .unwrap();
     world.run(&["dev", "kill", &primary]).unwrap();
     join_anew(&world, &primary, &["cluster", "add-node"]).await;
-    world.until("three nodes work", Duration::from_secs(180), all_work).await.unwrap();
+    world.until("three nodes are healthy", Duration::from_secs(180), all_work).await.unwrap();
     world.judge().await.unwrap();
-    // The new cluster survives the loss of the one that recovered it.
+    // The new cluster survives the loss of the node that it was recovered from.
     let begin = Instant::now();
     world.run(&["dev", "kill", &stays]).unwrap();
     let again = world.written_again(begin, HEALED).await.unwrap();
-    println!("the survivor itself killed: written again after {again:?}");
+    println!("survivor killed: writes resumed after {again:?}");
 }

@@ -1,4 +1,5 @@
-//! A cluster whose nodes run the database, writers that never stop, and what must hold after each fault.
+//! Test harness: a cluster whose nodes run the database, continuous writers, and the checks that follow each
+//! fault.
 
 use super::writers::{self, Writers, well};
 use anyhow::{Context, Result, bail, ensure};
@@ -18,20 +19,20 @@ pub(crate) const HEALED: Duration = Duration::from_secs(60);
 pub(crate) struct World {
     program: PathBuf,
     dir: PathBuf,
-    /// What all processes of the cluster inherit.
+    /// Environment variables inherited by all of the cluster's processes.
     env: Vec<(String, String)>,
-    /// Removed at the end, unless the folder was named.
+    /// Temporary directory that is removed on drop. `None` if the caller supplied a directory.
     _scratch: Option<tempfile::TempDir>,
     pub(crate) writers: Writers,
 }
 
 impl World {
-    /// A cluster of so many nodes; no writers yet.
+    /// Starts a cluster with this many nodes, without writers.
     pub(crate) fn up(program: &Path, nodes: usize, folder: Option<PathBuf>) -> Result<World> {
         World::up_with(program, nodes, folder, &[])
     }
 
-    /// The same with variables in the environment of all its processes.
+    /// Starts a cluster with extra environment variables for all its processes.
     pub(crate) fn up_with(
         program: &Path,
         nodes: usize,
@@ -42,7 +43,7 @@ impl World {
             None => Some(tempfile::Builder::new().prefix("elpis-db").tempdir()?),
             Some(_) => None,
         };
-        let dir = folder.or_else(|| Some(scratch.as_ref()?.path().to_owned())).context("no folder")?;
+        let dir = folder.or_else(|| Some(scratch.as_ref()?.path().to_owned())).context("no directory")?;
         let world = World {
             program: program.to_owned(),
             dir,
@@ -58,7 +59,7 @@ impl World {
         &self.dir
     }
 
-    /// Runs a command of the program; returns what it printed.
+    /// Runs an `elpis` command and returns its standard output.
     pub(crate) fn run(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.program);
         command.args(arguments).arg("--dir").arg(self.dir()).stdin(Stdio::null());
@@ -74,14 +75,14 @@ impl World {
         Ok(serde_json::from_str(&self.run(&[arguments, &["--json"]].concat())?)?)
     }
 
-    /// Ends of the nodes' logs.
+    /// Returns the last lines of the nodes' logs.
     pub(crate) fn logs(&self) -> String {
         let script = "tail -n 12 n*/log/node.log n*/log/mariadbd.log 2>/dev/null";
         let done = Command::new("sh").args(["-c", script]).current_dir(self.dir()).output();
         done.map(|done| format!("\n{}", String::from_utf8_lossy(&done.stdout))).unwrap_or_default()
     }
 
-    /// Starts the writers, through the gates of all nodes in turn.
+    /// Starts the writers, spread over the database proxies of all nodes.
     pub(crate) async fn write(&mut self, nodes: usize) -> Result<()> {
         Writers::prepare(&self.through_gate(1).await?).await?;
         for writer in 0..WRITERS {
@@ -92,7 +93,7 @@ impl World {
         Ok(())
     }
 
-    /// Network checks of the sink, a second apart: the servers' own load.
+    /// Adds TCP checks of the sink with a one-second interval, to put load on the services.
     pub(crate) async fn checks(&self, count: u32) -> Result<()> {
         let env = self.run(&["dev", "env"])?;
         let sink =
@@ -105,7 +106,7 @@ impl World {
         let socket = self.dir().join("n1/run/api.sock");
         let begin = Instant::now();
         loop {
-            // A console that registers with the fence just now asks to be asked again.
+            // A console that is still registering with the fence asks the client to retry.
             let path = "/api/v1/checks/bulk";
             match elpis_node_api::request::<Value>(&socket, Method::POST, path, Some(&body)).await {
                 Err(elpis_node_api::LinkError::Refused { status: 503, .. }) if begin.elapsed() < HEALED => {
@@ -123,12 +124,12 @@ impl World {
         Ok(options.password(password.trim_end()).disable_statement_logging())
     }
 
-    /// The socket of a node's server.
+    /// Returns the socket of a node's database server.
     fn own_socket(&self, node: &str) -> PathBuf {
         self.dir().join(node).join("database/gate/s")
     }
 
-    /// The server of a node, as its supervisor sees it.
+    /// Connects directly to a node's database server, as its supervisor does.
     pub(crate) async fn server(&self, node: &str) -> Result<MySqlConnection> {
         writers::server(&self.own_socket(node)).await
     }
@@ -158,7 +159,7 @@ impl World {
         Ok(names)
     }
 
-    /// Asks until the status is good.
+    /// Polls the cluster status until it meets the condition.
     pub(crate) async fn until(
         &self,
         what: &str,
@@ -176,7 +177,7 @@ impl World {
             }
             sleep(LOOK).await;
         }
-        bail!("not within {} s: {what}; last: {}{}", limit.as_secs(), brief(&last), self.logs())
+        bail!("timed out after {} s waiting for: {what}; last status: {}{}", limit.as_secs(), brief(&last), self.logs())
     }
 
     pub(crate) async fn primary(&self) -> Result<String> {
@@ -185,7 +186,7 @@ impl World {
         Ok(status["database"]["primary"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// Those that acknowledge.
+    /// Returns the nodes in the ack set.
     pub(crate) async fn ackers(&self) -> Result<Vec<String>> {
         let status = self.status().await?;
         let set = status["database"]["ack_set"].as_array().context("no ack set")?;
@@ -194,7 +195,7 @@ impl World {
 
     pub(crate) fn pid(&self, node: &str, process: &str) -> Result<i32> {
         let file = self.dir().join(node).join("run").join(format!("{process}.pid"));
-        let text = std::fs::read_to_string(&file).with_context(|| format!("no {}", file.display()))?;
+        let text = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
         Ok(text.trim().parse()?)
     }
 
@@ -203,7 +204,8 @@ impl World {
         Ok(nix::sys::signal::kill(pid, signal)?)
     }
 
-    /// Time from `since` to the first acknowledgement of a row that was asked for after it.
+    /// Waits for the first acknowledgement of a write that started after `since`, and returns the time from
+    /// `since` to it.
     pub(crate) async fn written_again(&self, since: Instant, limit: Duration) -> Result<Duration> {
         while since.elapsed() < limit {
             if let Some(after) = self.writers.written_after(since) {
@@ -214,14 +216,15 @@ impl World {
         bail!("no row was acknowledged within {} s{}", limit.as_secs(), self.logs())
     }
 
-    /// The primary and two that acknowledge, all well.
+    /// Waits until there is a healthy primary with two semi-synchronous replicas.
     pub(crate) async fn healed(&self) -> Result<Duration> {
         let begin = Instant::now();
-        self.until("the database is well", HEALED, well).await?;
+        self.until("the database is healthy", HEALED, well).await?;
         Ok(begin.elapsed())
     }
 
-    /// What must hold: every acknowledged row is on the primary, and all copies are equal in every table.
+    /// Checks that every acknowledged row is on the primary, and that all tables are identical on all
+    /// replicas.
     pub(crate) async fn judge(&self) -> Result<()> {
         let primary = self.primary().await?;
         let others = self.nodes()?.into_iter().filter(|node| *node != primary);
@@ -235,7 +238,7 @@ impl Drop for World {
     fn drop(&mut self) {
         self.writers.stop();
         if let Err(error) = self.run(&["dev", "down"]) {
-            eprintln!("the cluster in {} was not stopped: {error:#}", self.dir().display());
+            eprintln!("cannot stop the cluster in {}: {error:#}", self.dir().display());
         }
     }
 }

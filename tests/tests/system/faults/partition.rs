@@ -1,18 +1,18 @@
-//! The nodes' own database when links fail: the primary alone with its clients, heard by nobody, and cut off from those
-//! that acknowledge while its node is well.
+//! The managed database under network partitions: the primary is isolated with its clients, loses its
+//! outbound traffic, or is cut off from its replicas while its node stays healthy.
 
 use super::world::World;
 use super::writers::{Writers, well};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// Written again: five times the bar of a lost host.
+/// Timeout for writes to resume: five times the target for a host failure.
 const WRITTEN: Duration = Duration::from_millis(17_500);
 const WELL: Duration = Duration::from_secs(90);
-/// Longer than any lease: afterwards nothing that the old primary says counts.
+/// Longer than any lease. After this time the old primary must not acknowledge anything.
 const OVER: Duration = Duration::from_secs(6);
 
-/// A cluster under writers and checks.
+/// A cluster with writers and checks running.
 struct Setting {
     world: World,
     runtime: Runtime,
@@ -22,30 +22,30 @@ struct Setting {
 
 #[test]
 fn the_primary_is_cut_off_with_its_clients() {
-    let Some(_machine) = super::machine("the_primary_is_cut_off_with_its_clients") else { return };
+    let Some(_machine) = super::machine("survives_primary_isolated_with_its_clients") else { return };
     let setting = Setting::new();
-    setting.minority("cut off", World::cut, World::heal);
+    setting.minority("isolated", World::cut, World::heal);
     setting.end();
 }
 
 #[test]
 #[ignore = "2 minutes: make test-faults"]
 fn the_primary_is_heard_by_nobody_and_out_of_reach_of_those_that_acknowledge() {
-    let Some(_machine) = super::machine("the_primary_is_heard_by_nobody") else { return };
+    let Some(_machine) = super::machine("survives_one_way_and_database_only_partitions") else { return };
     let setting = Setting::new();
-    setting.minority("heard by nobody", World::mute, World::unmute);
+    setting.minority("outbound traffic dropped", World::mute, World::unmute);
     let Setting { world, writers, .. } = &setting;
 
-    // Its node is heard, and Raft goes on; no database gets to it.
+    // Block only database traffic. The node stays reachable and Raft keeps working.
     let (primary, epoch) = well_again(world);
     world.cut_gate(primary);
     let since = Instant::now();
-    world.until("rows are written", WRITTEN, |_| writers.written_after(since).is_some());
-    println!("no way to its database: written again after {:?}", writers.written_after(since).unwrap());
+    world.until("writes resume", WRITTEN, |_| writers.written_after(since).is_some());
+    println!("database traffic blocked: writes resumed after {:?}", writers.written_after(since).unwrap());
     std::thread::sleep(OVER);
     world.unmute(primary);
     let (_, after) = well_again(world);
-    assert!(after > epoch, "nobody else became primary");
+    assert!(after > epoch, "no other node became the primary");
     setting.judge();
     setting.end();
 }
@@ -69,24 +69,24 @@ impl Setting {
         Setting { world, runtime, writers, from }
     }
 
-    /// The primary's links fail: it acknowledges nothing, and the others go on.
+    /// Cuts the primary's links, and checks that it acknowledges nothing while the other nodes continue.
     fn minority(&self, what: &str, cut: fn(&World, u8), heal: fn(&World, u8)) {
         let Setting { world, writers, .. } = self;
         let (primary, epoch) = well_again(world);
         cut(world, primary);
         let since = Instant::now();
-        world.until("rows are written", WRITTEN, |_| writers.written_after(since).is_some());
-        println!("{what}: written again after {:?}", writers.written_after(since).unwrap());
+        world.until("writes resume", WRITTEN, |_| writers.written_after(since).is_some());
+        println!("{what}: writes resumed after {:?}", writers.written_after(since).unwrap());
         std::thread::sleep(OVER);
         let alone = Instant::now();
         std::thread::sleep(OVER);
         let there = writers.acknowledged();
         let wrong = there.iter().find(|one| one.asked >= alone && one.node == usize::from(primary));
         assert!(wrong.is_none(), "{what}: the minority acknowledged {wrong:?}");
-        assert!(there.iter().any(|one| one.asked >= alone), "{what}: the majority writes");
+        assert!(there.iter().any(|one| one.asked >= alone), "{what}: the majority did not acknowledge any write");
         heal(world, primary);
         let (_, after) = well_again(world);
-        assert!(after > epoch, "{what}: nobody else became primary");
+        assert!(after > epoch, "{what}: no other node became the primary");
         self.judge();
     }
 
@@ -98,10 +98,10 @@ impl Setting {
         self.runtime.block_on(self.writers.judge(&self.world.own_socket(primary), &others)).unwrap();
     }
 
-    /// Nothing ran twice meanwhile.
+    /// Checks that no check run was recorded twice.
     fn end(self) {
         println!("{} rows acknowledged", self.writers.count());
-        // Slots of the last seconds may be on their way.
+        // Results of the last few seconds may still be in flight.
         std::thread::sleep(Duration::from_secs(4));
         let ledger = self.world.ledger(self.from, self.world.unix_s() - 3);
         assert_eq!(ledger["recorded_twice"], 0, "{ledger}");
@@ -109,10 +109,10 @@ impl Setting {
     }
 }
 
-/// Waits for it; says who is primary, and in which epoch.
+/// Waits until the database is healthy, and returns the primary's node and the epoch.
 fn well_again(world: &World) -> (u8, u64) {
     let mut seen = None;
-    world.until("the database is well", WELL, |world| {
+    world.until("the database is healthy", WELL, |world| {
         seen = world.any_status().filter(well);
         seen.is_some()
     });

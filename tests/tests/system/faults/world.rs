@@ -1,4 +1,5 @@
-//! Three nodes in network namespaces on one bridge, and the MariaDB of a development cluster behind a unix socket.
+//! Test harness: three nodes in network namespaces on one bridge, and a development cluster's MariaDB on a
+//! Unix socket.
 
 mod addresses;
 mod asking;
@@ -16,7 +17,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const NODES: u8 = 3;
-/// Of the account through which the nodes' own database is administered.
+/// Password of the managed database's admin account.
 const PASSWORD: &str = "of-no-worth-in-any-case";
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -24,33 +25,33 @@ pub(crate) struct World {
     dir: tempfile::TempDir,
     runtime: tokio::runtime::Runtime,
     children: BTreeMap<(u8, &'static str), Child>,
-    /// The nodes run the database themselves.
+    /// Whether the nodes run the database.
     managed: bool,
-    /// The nodes hold virtual addresses. Set before the cluster is formed.
+    /// Whether the nodes manage virtual IPs. Must be set before the cluster is formed.
     pub(crate) addresses: bool,
-    /// Nodes whose processes start with a library that sets their wall clock wrong.
+    /// Nodes whose processes start with a preloaded library that skews their wall clock.
     clocks: BTreeMap<u8, PathBuf>,
 }
 
-/// The program next to this test; `cargo build --workspace` makes it.
+/// Returns the path of the `elpis` binary next to this test, which `cargo build --workspace` builds.
 fn program() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let program = test.parent().unwrap().parent().unwrap().join("elpis");
-    assert!(program.is_file(), "{} is not built: cargo build --workspace", program.display());
+    assert!(program.is_file(), "{} has not been built; run cargo build --workspace", program.display());
     program
 }
 
-/// Every shard is owned by a node with a live lease.
+/// Returns whether every shard is owned by a node with a valid lease.
 pub(crate) fn all_owned(status: &Value) -> bool {
     !status["master"].is_null() && status["shards"]["owned"].as_u64() == status["shards"]["total"].as_u64()
 }
 
-/// As the cluster calls it.
+/// Returns a node's name in the cluster.
 pub(crate) fn name(node: u8) -> String {
     format!("f{node}")
 }
 
-/// Namespaces of this process: of a node, and 0 = of the bridge.
+/// Returns the name of a node's network namespace, unique to this process. Node 0 is the bridge.
 fn space(node: u8) -> String {
     format!("elpis-{}-{node}", std::process::id())
 }
@@ -65,9 +66,9 @@ fn must(arguments: &str) {
 }
 
 impl World {
-    /// Why namespaces cannot be made here; `None` = they can.
+    /// Returns why network namespaces cannot be used here, or `None` if they can.
     pub(crate) fn impossible() -> Option<String> {
-        // Several tests of this process look at once.
+        // Several tests in this process probe concurrently, so each needs a unique name.
         static LOOKS: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
         let look = LOOKS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let probe = format!("elpis-{}-probe-{look}", std::process::id());
@@ -75,21 +76,21 @@ impl World {
         let filtered = ip(&format!("netns exec {probe} nft list ruleset"));
         let _ = ip(&format!("netns del {probe}"));
         if let Err(error) = made {
-            return Some(format!("network namespaces cannot be made: {}", error.trim()));
+            return Some(format!("cannot create network namespaces: {}", error.trim()));
         }
-        filtered.err().map(|error| format!("nftables cannot be used: {}", error.trim()))
+        filtered.err().map(|error| format!("cannot use nftables: {}", error.trim()))
     }
 
-    /// With a database outside of the nodes.
+    /// Creates the nodes with an external database.
     pub(crate) fn new() -> World {
         let world = World::bare(false);
-        // Its node is stopped at once: what stays is a MariaDB with a schema and an account.
+        // Stop the development node immediately. Only its MariaDB, with the schema and an account, is needed.
         world.dev(&["dev", "up", "--detach", "--one-database", "--nodes", "1"]);
         world.dev(&["dev", "stop", "n1"]);
         world
     }
 
-    /// With a copy of the database on each node.
+    /// Creates nodes that run the database themselves.
     pub(crate) fn managed() -> World {
         World::bare(true)
     }
@@ -122,7 +123,7 @@ impl World {
         world
     }
 
-    /// Processes of a node.
+    /// Returns the processes that a node runs.
     fn roles(&self) -> impl Iterator<Item = &'static str> + use<> {
         let (managed, addresses) = (self.managed, self.addresses);
         std::iter::once("node").chain(Role::ALL.map(Role::as_str)).filter(move |role| match *role {
@@ -156,7 +157,7 @@ impl World {
         self.folder(node).join("run").join(which)
     }
 
-    /// Starts a process of a node.
+    /// Starts one process of a node.
     pub(crate) fn start(&mut self, node: u8, role: &'static str) {
         let folder = self.folder(node);
         let data = folder.display().to_string();
@@ -229,12 +230,12 @@ impl World {
         self.children.insert((node, role), child);
     }
 
-    /// Node agents, a cluster of all three, servers.
+    /// Starts the node daemons, forms a cluster of all three, and starts the services.
     pub(crate) fn form(&mut self) {
         for node in 1..=NODES {
             self.start(node, "node");
         }
-        self.until("node agents answer", Duration::from_secs(20), |world| {
+        self.until("the node daemons respond", Duration::from_secs(20), |world| {
             (1..=NODES).all(|node| world.status(node).is_some())
         });
         let order = match self.managed {
@@ -244,14 +245,14 @@ impl World {
         self.ask(1, Method::POST, "/v1/cluster/init", Some(&order)).unwrap();
         for node in 2..=NODES {
             let mut offer = None;
-            self.until("a node may be added", Duration::from_secs(20), |world| {
+            self.until("a node can be added", Duration::from_secs(20), |world| {
                 offer = world.ask(1, Method::POST, "/v1/cluster/add-node", Some(&json!({}))).ok();
                 offer.is_some()
             });
             let offer = offer.unwrap();
             let body = json!({ "address": offer["address"], "words": offer["words"] });
             self.ask(node, Method::POST, "/v1/cluster/join", Some(&body)).unwrap();
-            self.until("it has joined", Duration::from_secs(60), |world| {
+            self.until("the node has joined", Duration::from_secs(60), |world| {
                 let progress = world.ask(node, Method::GET, "/v1/cluster/join", None).unwrap_or_default();
                 assert!(progress["error"].as_str().is_none_or(str::is_empty), "{progress}");
                 progress["done"] == true
@@ -295,7 +296,7 @@ impl World {
         });
     }
 
-    /// Starts a process again, as a supervisor would, and waits until its node works with it.
+    /// Restarts a process as a supervisor would, and waits until its node is healthy.
     pub(crate) fn start_again(&mut self, node: u8, role: &'static str) {
         self.start(node, role);
         let process = format!("process {},", self.children[&(node, role)].id());
@@ -307,7 +308,7 @@ impl World {
         self.until_back(node);
     }
 
-    /// Every process of a node dies at once.
+    /// Kills all processes of a node at once.
     pub(crate) fn kill_all(&mut self, node: u8) {
         let theirs = self.children.iter_mut().filter(|((of, _), _)| *of == node);
         let mut theirs: Vec<&mut Child> = theirs.map(|(_, child)| child).collect();
@@ -326,7 +327,7 @@ impl World {
     pub(crate) fn signal(&self, node: u8, role: &'static str, signal: &str) {
         let pid = self.children[&(node, role)].id().to_string();
         let done = Command::new("kill").args([format!("-{signal}"), pid]).status().unwrap();
-        assert!(done.success(), "{role} of {} does not run", name(node));
+        assert!(done.success(), "{role} of {} is not running", name(node));
     }
 
     pub(crate) fn runs(&self, node: u8, role: &'static str) -> bool {
@@ -335,13 +336,13 @@ impl World {
         stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
     }
 
-    #[allow(clippy::disallowed_methods)] // the namespaces of this machine share its clock
+    #[allow(clippy::disallowed_methods)] // all namespaces on this machine share its clock
     pub(crate) fn unix_s(&self) -> i64 {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
         i64::try_from(since.as_secs()).unwrap()
     }
 
-    /// Ends of all logs.
+    /// Returns the last lines of all logs.
     fn logs(&self) -> String {
         let done = Command::new("sh")
             .args(["-c", "tail -n 4 f*/*.log"])

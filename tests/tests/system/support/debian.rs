@@ -1,10 +1,10 @@
-//! Debian's packages as the image was made of them, and commands that must go well.
-#![allow(dead_code)] // each test uses its part
+//! The Debian packages from which the image was built, and helpers for running commands.
+#![allow(dead_code)] // each test uses only some of the helpers
 
 use std::path::PathBuf;
 use std::process::Command;
 
-/// What it said, whether it was well or not.
+/// Runs a command and returns whether it succeeded, and its output.
 pub(crate) fn run(command: &mut Command) -> (bool, String) {
     let done = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let text = String::from_utf8_lossy(&done.stdout).into_owned();
@@ -17,7 +17,8 @@ pub(crate) fn well(command: &mut Command) -> String {
     text
 }
 
-/// They hold all that our package depends on; `make iso-test` fetches them.
+/// Returns the newest Debian base archive, which contains all dependencies of our package. `make iso-test`
+/// downloads it.
 pub(crate) fn base() -> Option<PathBuf> {
     let folder = super::root().join("target/iso");
     let bases = std::fs::read_dir(folder).ok()?.map(|file| file.unwrap().path()).filter(|path| {

@@ -1,5 +1,5 @@
-//! A development cluster of real processes in a folder of its own, and orders to it by the command line.
-#![allow(dead_code)] // each test uses its part
+//! A development cluster of real processes in a temporary directory, controlled through the CLI.
+#![allow(dead_code)] // each test uses only some of the helpers
 
 use super::{Turn, turn};
 use serde_json::Value;
@@ -7,34 +7,34 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The program next to this test; `cargo build --workspace` makes it.
+/// Returns the path of the `elpis` binary next to this test, which `cargo build --workspace` builds.
 pub(crate) fn program() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let program = test.parent().unwrap().parent().unwrap().join("elpis");
-    assert!(program.is_file(), "{} is not built: cargo build --workspace", program.display());
+    assert!(program.is_file(), "{} has not been built; run cargo build --workspace", program.display());
     program
 }
 
-/// A development cluster; ends with the test, however that ends.
+/// A development cluster. It is stopped when the test ends, even after a panic.
 pub(crate) struct Dev {
     dir: tempfile::TempDir,
     _turn: Turn,
 }
 
 impl Dev {
-    /// With one database outside of the nodes: up sooner. With these options of `elpis dev up`.
+    /// Starts a cluster with one external database, which is faster. `options` are passed to `elpis dev up`.
     pub(crate) fn up(options: &[&str]) -> Dev {
         Dev::managed(&[&["--one-database"], options].concat())
     }
 
-    /// The nodes run the database.
+    /// Starts a cluster whose nodes run the database.
     pub(crate) fn managed(options: &[&str]) -> Dev {
         let dev = Dev::empty();
         dev.run(&[&["dev", "up", "--detach"], options].concat());
         dev
     }
 
-    /// A folder in which nothing runs yet.
+    /// Creates the directory without starting anything.
     pub(crate) fn empty() -> Dev {
         Dev { _turn: turn(), dir: tempfile::tempdir().unwrap() }
     }
@@ -61,7 +61,7 @@ impl Dev {
         serde_json::from_str(&self.run(&all)).unwrap()
     }
 
-    /// Asks until the answer is good; returns how long that took.
+    /// Repeats a command until its JSON output meets the condition. Returns the elapsed time.
     pub(crate) fn until(
         &self,
         what: &str,
@@ -80,32 +80,32 @@ impl Dev {
             last = text;
             std::thread::sleep(Duration::from_millis(50));
         }
-        panic!("not within {limit:?}: {what}; last answer: {last}{}", self.logs());
+        panic!("timed out after {limit:?} waiting for: {what}; last output: {last}{}", self.logs());
     }
 
-    /// Waits until it is so.
+    /// Waits until the condition is true.
     pub(crate) fn wait(&self, what: &str, limit: Duration, so: impl Fn() -> bool) {
         let begin = Instant::now();
         while !so() {
-            assert!(begin.elapsed() < limit, "not within {limit:?}: {what}{}", self.logs());
+            assert!(begin.elapsed() < limit, "timed out after {limit:?} waiting for: {what}{}", self.logs());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
-    /// A file of the folder; empty when it is not there.
+    /// Reads a file in the cluster's directory. Returns an empty string if it does not exist.
     pub(crate) fn read(&self, name: &str) -> String {
         let bytes = std::fs::read(self.dir.path().join(name)).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// A line of `elpis dev env`.
+    /// Returns a variable printed by `elpis dev env`.
     pub(crate) fn env(&self, name: &str) -> String {
         let text = self.run(&["dev", "env"]);
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         line.unwrap_or_else(|| panic!("no {name} in {text}")).trim_matches('\'').to_owned()
     }
 
-    /// Ends of all logs.
+    /// Returns the last lines of all logs.
     fn logs(&self) -> String {
         let script = "tail -n 5 n*/log/*.log supervisor.log mariadb/log 2>/dev/null";
         let done = Command::new("sh").args(["-c", script]).current_dir(self.dir.path()).output().unwrap();
@@ -119,12 +119,12 @@ impl Drop for Dev {
     }
 }
 
-/// Every shard is owned by a node with a live lease.
+/// Returns whether every shard is owned by a node with a valid lease.
 pub(crate) fn all_owned(status: &Value) -> bool {
     !status["master"].is_null() && status["shards"]["owned"].as_u64() == status["shards"]["total"].as_u64()
 }
 
-/// A node of the status.
+/// Returns a node's entry in the cluster status.
 pub(crate) fn node<'a>(status: &'a Value, name: &str) -> &'a Value {
     status["nodes"].as_array().unwrap().iter().find(|n| n["name"] == name).unwrap()
 }

@@ -1,21 +1,21 @@
-//! Receivers that keep what they are sent: a mail relay and a web service, on the loopback.
+//! An SMTP server and a webhook receiver on the loopback interface that record what they receive.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// What came: a mail with its head, or the body of a request.
+/// The received messages: emails with their headers, or request bodies.
 pub(crate) type Kept = Arc<Mutex<Vec<String>>>;
 
-/// How a receiver behaves.
+/// How the SMTP server behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Manner {
-    /// It takes everything.
+    /// Accepts everything.
     Kind,
-    /// It keeps a mail, and breaks off before it says so.
+    /// Records an email, then disconnects without confirming it.
     Mute,
-    /// It refuses the address that begins with `gone@`.
+    /// Rejects recipients that start with `gone@`.
     Picky,
 }
 
@@ -26,12 +26,12 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// A mail relay.
+    /// Starts an SMTP server.
     pub(crate) fn mail(manner: Manner) -> Recorder {
         Recorder::start(manner, mail)
     }
 
-    /// A web service.
+    /// Starts a webhook receiver.
     pub(crate) fn web() -> Recorder {
         Recorder::start(Manner::Kind, |stream, kept, _| web(stream, kept))
     }
@@ -45,14 +45,14 @@ impl Recorder {
             for stream in listener.incoming().flatten() {
                 let (keeps, manner) =
                     (keeps.clone(), *behaves.lock().unwrap_or_else(PoisonError::into_inner));
-                // Whoever breaks off is killed by the test.
+                // Errors are ignored: a client that disconnects early was killed by the test.
                 std::thread::spawn(move || serve(stream, &keeps, manner));
             }
         });
         Recorder { port, kept, manner }
     }
 
-    /// For the connections that follow.
+    /// Sets the behavior for new connections.
     pub(crate) fn behave(&self, manner: Manner) {
         *self.manner.lock().unwrap_or_else(PoisonError::into_inner) = manner;
     }
@@ -66,7 +66,7 @@ fn keep(kept: &Kept, text: String) {
     kept.lock().unwrap_or_else(PoisonError::into_inner).push(text);
 }
 
-/// As much of SMTP as a relay needs.
+/// Serves the subset of SMTP that the tests need.
 fn mail(mut stream: TcpStream, kept: &Kept, manner: Manner) -> std::io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(120)))?;
     let mut lines = BufReader::new(stream.try_clone()?);

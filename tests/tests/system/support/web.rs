@@ -1,11 +1,11 @@
-//! Signs in over TLS as a browser does, for tests that need a session and no browser.
+//! Signs in over TLS like a browser, for tests that need a session but no browser.
 
 use super::trust;
 use rustls::pki_types::ServerName;
 use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// The session cookie's value.
+/// Signs in as `admin` and returns the value of the session cookie.
 pub(crate) async fn sign_in(address: &str, certificate: &Path, password: &str) -> String {
     let stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let name = ServerName::try_from("localhost").unwrap();
@@ -18,7 +18,7 @@ pub(crate) async fn sign_in(address: &str, certificate: &Path, password: &str) -
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
-    // The end of the connection may come without the close of TLS.
+    // The server may close the connection without a TLS close_notify.
     let _ = stream.read_to_end(&mut answer).await;
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let cookie = answer.split("__Host-elpis=").nth(1).unwrap_or_else(|| panic!("no session in {answer}"));

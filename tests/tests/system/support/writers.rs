@@ -1,4 +1,5 @@
-//! Writers that never stop, and what must hold of their rows: what was acknowledged is there, and all copies are equal.
+//! Continuous database writers, and the checks on their rows: every acknowledged row exists, and all replicas
+//! match the primary.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -13,21 +14,21 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 const LOOK: Duration = Duration::from_millis(20);
-/// A writer gives an answer up after this: its outcome is unknown.
+/// Time after which a writer stops waiting for a response. The outcome of that write is unknown.
 const ANSWER: Duration = Duration::from_secs(4);
 
 /// A row that was acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Acknowledged {
     pub(crate) row: u64,
-    /// The node whose gate it went through.
-    #[allow(dead_code)] // for those whose nodes are cut off
+    /// The node whose database proxy was used.
+    #[allow(dead_code)] // used by the partition tests
     pub(crate) node: usize,
     pub(crate) asked: Instant,
     pub(crate) answered: Instant,
 }
 
-/// What the writers know.
+/// State shared by the writers.
 #[derive(Default)]
 struct Known {
     next: AtomicU64,
@@ -35,16 +36,16 @@ struct Known {
     acknowledged: Mutex<Vec<Acknowledged>>,
 }
 
-/// Writers of single rows, ended when this is dropped.
+/// Tasks that insert single rows. They are stopped on drop.
 #[derive(Default)]
 pub(crate) struct Writers {
     known: Arc<Known>,
     tasks: JoinSet<()>,
 }
 
-#[allow(dead_code)] // each of its users needs other parts
+#[allow(dead_code)] // each test uses only some of the methods
 impl Writers {
-    /// Makes the table. The connection is a gate's.
+    /// Creates the table. `options` must point to a database proxy.
     pub(crate) async fn prepare(options: &MySqlConnectOptions) -> Result<()> {
         let mut conn = options.connect().await?;
         let table = "CREATE TABLE IF NOT EXISTS elpis.fault_rows (id BIGINT UNSIGNED NOT NULL PRIMARY KEY) ENGINE=InnoDB";
@@ -52,7 +53,7 @@ impl Writers {
         Ok(())
     }
 
-    /// One more, through the gate of this node.
+    /// Starts another writer that uses this node's database proxy.
     pub(crate) fn start(&mut self, node: usize, options: MySqlConnectOptions) {
         let known = Arc::clone(&self.known);
         self.tasks.spawn(async move { write(node, &options, &known).await });
@@ -70,7 +71,7 @@ impl Writers {
         self.known.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All that were acknowledged.
+    /// Returns all acknowledged rows.
     pub(crate) fn acknowledged(&self) -> Vec<Acknowledged> {
         self.held().clone()
     }
@@ -79,12 +80,12 @@ impl Writers {
         self.held().len()
     }
 
-    /// These rows may be lost: a disaster was ordered to be one.
+    /// Allows these rows to be missing, because the test deliberately accepted their loss.
     pub(crate) fn forget(&self, rows: &BTreeSet<u64>) {
         self.held().retain(|one| !rows.contains(&one.row));
     }
 
-    /// Time from `since` to the first acknowledgement of a row that was asked for after it.
+    /// Returns the time from `since` to the first acknowledgement of a write that started after it.
     pub(crate) fn written_after(&self, since: Instant) -> Option<Duration> {
         let held = self.held();
         let first =
@@ -92,7 +93,7 @@ impl Writers {
         first.map(|first| first.saturating_duration_since(since))
     }
 
-    /// The longest time without an acknowledgement since then.
+    /// Returns the longest gap between acknowledgements after `since`.
     pub(crate) fn longest_pause(&self, since: Instant) -> Duration {
         let mut answers: Vec<Instant> =
             self.held().iter().map(|one| one.answered).filter(|answered| *answered >= since).collect();
@@ -100,7 +101,7 @@ impl Writers {
         answers.windows(2).map(|two| two[1] - two[0]).max().unwrap_or_default()
     }
 
-    /// Answer times of the rows asked for in this time, ms, sorted.
+    /// Returns the sorted latencies of the writes started in this period, in milliseconds.
     pub(crate) fn answers(&self, from: Instant, to: Instant) -> Vec<f64> {
         let held = self.held();
         let rows = held.iter().filter(|one| one.asked >= from && one.asked <= to);
@@ -109,8 +110,8 @@ impl Writers {
         answers
     }
 
-    /// Pauses them and says whether every acknowledged row is on the primary, and all copies are equal in every table.
-    /// Servers by their own sockets, as the user that runs them.
+    /// Pauses the writers, then checks that every acknowledged row is on the primary and that all tables are
+    /// identical on all replicas. Connects directly to each server's socket, as the user that runs it.
     pub(crate) async fn judge(&self, primary: &Path, others: &[&Path]) -> Result<()> {
         self.pause(true);
         let judged = self.judge_locked(primary, others).await;
@@ -120,7 +121,7 @@ impl Writers {
 
     async fn judge_locked(&self, primary: &Path, others: &[&Path]) -> Result<()> {
         let mut lock = server(primary).await?;
-        // Nothing is written meanwhile but by the supervisor's probe: a primary that cannot write is replaced.
+        // Block all writes except the supervisor's probe, because a primary that cannot write is replaced.
         let locks: Vec<String> =
             tables(&mut lock).await?.into_iter().map(|table| format!("{table} READ")).collect();
         lock.execute(AssertSqlSafe(format!("LOCK TABLES {}", locks.join(", ")))).await?;
@@ -138,7 +139,7 @@ impl Writers {
             self.acknowledged().into_iter().filter(|one| !there.contains(&one.row)).collect();
         ensure!(
             lost.is_empty(),
-            "{} acknowledged rows are lost, the first is {:?}",
+            "{} acknowledged rows were lost, the first is {:?}",
             lost.len(),
             lost.first()
         );
@@ -150,7 +151,7 @@ impl Writers {
                 .bind(&position)
                 .fetch_one(&mut replica)
                 .await?;
-            ensure!(reached == 0, "{} does not reach {position}", other.display());
+            ensure!(reached == 0, "{} did not reach {position}", other.display());
             let theirs = checksums(&mut replica).await?;
             ensure!(
                 theirs == sums,
@@ -164,10 +165,10 @@ impl Writers {
     }
 }
 
-/// A server at its own socket.
+/// Connects directly to a server's socket.
 pub(crate) async fn server(socket: &Path) -> Result<MySqlConnection> {
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?;
-    let user = user.ok_or_else(|| anyhow::anyhow!("this user has no name"))?.name;
+    let user = user.ok_or_else(|| anyhow::anyhow!("the current user has no name"))?.name;
     let options = MySqlConnectOptions::new().socket(socket).username(&user).disable_statement_logging();
     Ok(timeout(Duration::from_secs(5), options.connect()).await??)
 }
@@ -176,7 +177,7 @@ fn differing(a: &[(String, String)], b: &[(String, String)]) -> Vec<String> {
     a.iter().filter(|sum| !b.contains(sum)).map(|sum| sum.0.clone()).collect()
 }
 
-/// Every table of the product, no views.
+/// Returns all of the product's tables, without views.
 async fn tables(server: &mut MySqlConnection) -> Result<Vec<String>> {
     let tables = "SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME) FROM information_schema.TABLES \
         WHERE TABLE_SCHEMA='elpis' AND TABLE_TYPE='BASE TABLE' ORDER BY 1";
@@ -193,7 +194,7 @@ async fn checksums(server: &mut MySqlConnection) -> Result<Vec<(String, String)>
     rows.iter().map(of).collect()
 }
 
-/// The primary is open and two others acknowledge.
+/// Returns whether the primary is writable and has two semi-synchronous replicas.
 pub(crate) fn well(status: &Value) -> bool {
     let database = &status["database"];
     let works = |name: &Value| {
@@ -210,7 +211,7 @@ pub(crate) fn well(status: &Value) -> bool {
         && set.iter().all(works)
 }
 
-/// One row after the other, for ever.
+/// Inserts rows one at a time, forever.
 async fn write(node: usize, options: &MySqlConnectOptions, known: &Known) {
     loop {
         if let Ok(Ok(mut conn)) = timeout(ANSWER, options.connect()).await {
@@ -222,7 +223,7 @@ async fn write(node: usize, options: &MySqlConnectOptions, known: &Known) {
                 let asked = Instant::now();
                 let insert =
                     sqlx::query("INSERT INTO fault_rows (id) VALUES (?)").bind(row).execute(&mut conn);
-                // Nothing is known of a row without an answer, and its connection is not used again.
+                // Without a response the outcome of the write is unknown, and the connection is not reused.
                 let Ok(Ok(_)) = timeout(ANSWER, insert).await else { break };
                 let answered = Instant::now();
                 let one = Acknowledged { row, node, asked, answered };

@@ -1,4 +1,4 @@
-//! Three MariaDB servers of this machine, told what to do by the stock client.
+//! Three local MariaDB servers, controlled through the standard client.
 
 use super::scripts::Trio;
 use elpis_sim::mariadb::{Outcome, Role, Stopped};
@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Without an answer for so long a statement hangs.
+/// Time without a response after which a statement counts as hung.
 const HANGS: Duration = Duration::from_millis(800);
 const PATIENCE: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_millis(20);
-/// InnoDB flushes its log once a second.
+/// Time to wait for InnoDB, which flushes its log once per second.
 const FLUSH: Duration = Duration::from_millis(1_200);
 
-/// Accounts and the table; written to no binary log.
+/// Creates the accounts and the table. Not written to any binary log.
 const FIRST: &str = "CREATE DATABASE d;\nCREATE TABLE d.t (id BIGINT PRIMARY KEY) ENGINE=InnoDB;\n\
     CREATE USER app@localhost IDENTIFIED BY 'a';\nGRANT SELECT, INSERT ON d.* TO app@localhost;\n\
     CREATE USER repl@'127.0.0.1' IDENTIFIED BY 'r';\nGRANT REPLICATION SLAVE ON *.* TO repl@'127.0.0.1';\n";
 
-/// As the nodes' own servers (docs/decisions/0011-settings-of-mariadb.md), but small.
+/// The settings of the nodes' servers (docs/decisions/0011-settings-of-mariadb.md), with smaller buffers.
 const SETTINGS: &str = "skip-name-resolve\nskip-slave-start\nread-only=ON\nlog-bin=bin\nlog-slave-updates=ON\n\
     relay-log=relay\nbinlog-format=ROW\nbinlog-row-image=FULL\nbinlog-annotate-row-events=OFF\ngtid-domain-id=0\n\
     gtid-strict-mode=ON\nsync-binlog=1\ninnodb-flush-log-at-trx-commit=1\nevent-scheduler=OFF\n\
@@ -50,7 +50,7 @@ fn user() -> Vec<String> {
     if root { vec!["--user=root".to_owned()] } else { Vec::new() }
 }
 
-/// Waits for the end of a process; `None` = it goes on.
+/// Waits for a process to exit and returns whether it succeeded, or `None` if it is still running.
 fn ended(child: &mut Child, limit: Duration) -> Option<bool> {
     let begin = Instant::now();
     loop {
@@ -65,7 +65,7 @@ fn ended(child: &mut Child, limit: Duration) -> Option<bool> {
 }
 
 impl Real {
-    /// Makes the folder that all servers start from.
+    /// Creates the template data directory for all servers.
     pub(crate) fn new() -> Result<Real, String> {
         let dir = tempfile::Builder::new().prefix("elpis-twin").tempdir().unwrap();
         let first = dir.path().join("first");
@@ -74,10 +74,10 @@ impl Real {
             .arg(format!("--datadir={}", first.display()))
             .args(user())
             .output()
-            .map_err(|error| format!("mariadb-install-db cannot be started: {error}"))?;
+            .map_err(|error| format!("cannot start mariadb-install-db: {error}"))?;
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
         std::fs::write(dir.path().join("first.sql"), FIRST).unwrap();
-        // All at once: a port that is closed again may be given out twice.
+        // Bind all ports at once, because a port that was closed again may be allocated twice.
         let free: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let ports = [0, 1, 2].map(|at: usize| free[at].local_addr().unwrap().port());
         drop(free);
@@ -94,10 +94,10 @@ impl Real {
             .args(user())
             .stderr(Stdio::null())
             .spawn()
-            .map_err(|error| format!("mariadbd cannot be started: {error}"))?;
+            .map_err(|error| format!("cannot start mariadbd: {error}"))?;
         let begin = Instant::now();
         while !real.answers(&socket) {
-            assert!(begin.elapsed() < PATIENCE, "the first server does not start");
+            assert!(begin.elapsed() < PATIENCE, "the first server did not start");
             std::thread::sleep(LOOK);
         }
         real.signal(&server, "TERM");
@@ -106,7 +106,7 @@ impl Real {
         Ok(real)
     }
 
-    /// New servers without rows.
+    /// Replaces all servers with empty ones.
     pub(crate) fn fresh(&mut self) {
         self.end();
         (self.outcomes, self.seen) = (BTreeMap::new(), Vec::new());
@@ -167,21 +167,21 @@ impl Real {
     }
 
     fn slave_status(&self, server: usize) -> String {
-        // With the names of the columns, which the other questions do without.
+        // Unlike the other queries, this one needs the column names.
         let mut client = Real::client(&self.socket(server), "root", "SHOW ALL SLAVES STATUS\\G");
         let done = client.arg("--column-names").output().unwrap();
         assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
         String::from_utf8_lossy(&done.stdout).into_owned()
     }
 
-    /// A line of `SHOW ALL SLAVES STATUS`.
+    /// Returns one field of `SHOW ALL SLAVES STATUS`.
     fn replica(&self, server: usize, name: &str) -> String {
         let text = self.slave_status(server);
         let line = text.lines().find_map(|line| line.trim().strip_prefix(&format!("{name}:")));
         line.unwrap_or_default().trim().to_owned()
     }
 
-    /// Everything that replication moves.
+    /// Returns the replication state of all running servers.
     fn standing(&self) -> Vec<String> {
         let up = (0..3).filter(|server| self.servers[*server].is_some());
         let names =
@@ -212,7 +212,7 @@ impl Trio for Real {
         std::fs::write(folder.join("my.cnf"), settings).unwrap();
         let log = File::options().create(true).append(true).open(folder.join("log")).unwrap();
         let role = if role == Role::Master { "MASTER" } else { "SLAVE" };
-        // Ends with this test, however that ends.
+        // The server dies with this test, however the test ends.
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--", "mariadbd"])
             .arg(format!("--defaults-file={}", folder.join("my.cnf").display()))
@@ -228,7 +228,7 @@ impl Trio for Real {
         while !self.answers(&self.socket(server)) {
             assert!(
                 begin.elapsed() < PATIENCE,
-                "server {server} does not start: {}",
+                "server {server} did not start: {}",
                 std::fs::read_to_string(folder.join("log")).unwrap_or_default()
             );
             std::thread::sleep(LOOK);
@@ -244,7 +244,7 @@ impl Trio for Real {
     fn terminate(&mut self, server: usize) {
         let mut child = self.servers[server].take().unwrap();
         self.signal(&child, "TERM");
-        assert!(ended(&mut child, PATIENCE).is_some(), "server {server} does not end");
+        assert!(ended(&mut child, PATIENCE).is_some(), "server {server} did not exit");
     }
 
     fn insert(&mut self, server: usize, row: u64) -> Outcome {
@@ -262,7 +262,7 @@ impl Trio for Real {
             Some(false) => {
                 let mut error = String::new();
                 client.stderr.take().unwrap().read_to_string(&mut error).unwrap();
-                // 1290: read_only; 2002: nobody listens.
+                // 1290: read_only; 2002: connection refused.
                 let refused = error.contains("ERROR 1290") || error.contains("ERROR 2002");
                 if refused { Outcome::Refused } else { Outcome::Unknown }
             }
@@ -296,7 +296,7 @@ impl Trio for Real {
     }
 
     fn follow(&mut self, server: usize, source: usize, demote: bool) {
-        // Not MASTER_DEMOTE_TO_SLAVE: that looks for transactions of the present server_id alone.
+        // MASTER_DEMOTE_TO_SLAVE is not used because it only considers transactions of the current server_id.
         let demote = if demote { "SET GLOBAL gtid_slave_pos=@@gtid_binlog_pos;" } else { "" };
         self.sql(
             server,
@@ -355,7 +355,7 @@ impl Trio for Real {
             ("1236", _) => Some(Stopped::Diverged),
             (_, "1950") => Some(Stopped::OutOfOrder),
             ("0" | "", "0" | "") => None,
-            other => panic!("unexpected errors of replication: {other:?}"),
+            other => panic!("unexpected replication errors: {other:?}"),
         }
     }
 
@@ -363,13 +363,13 @@ impl Trio for Real {
         let begin = Instant::now();
         let mut before = self.standing();
         loop {
-            // Longer than a replica waits before it connects again.
+            // Longer than a replica's reconnect interval.
             std::thread::sleep(FLUSH);
             let now = self.standing();
             if now == before {
                 return;
             }
-            assert!(begin.elapsed() < PATIENCE, "replication does not come to rest: {now:?}");
+            assert!(begin.elapsed() < PATIENCE, "replication did not settle: {now:?}");
             before = now;
         }
     }

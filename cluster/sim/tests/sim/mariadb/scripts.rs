@@ -1,17 +1,17 @@
-//! What is done to three servers, and what is looked at.
+//! Replication scenarios for three servers, and the observations that they record.
 
 use elpis_sim::mariadb::{Outcome, Role, Stopped};
 
-/// Three servers, real ones or their twins.
+/// Three servers, either real or modelled.
 pub(crate) trait Trio {
-    /// `id` = `server_id` of this start.
+    /// Starts a server with `id` as its `server_id`.
     fn start(&mut self, server: usize, role: Role, id: u32);
     fn kill(&mut self, server: usize);
     fn terminate(&mut self, server: usize);
     fn insert(&mut self, server: usize, row: u64) -> Outcome;
-    /// What the client of a row knows after a while.
+    /// Returns the outcome that the row's client sees after a short wait.
     fn outcome(&mut self, row: u64) -> Outcome;
-    /// `false` = it hangs.
+    /// Sets `read_only`. Returns `false` if the statement hangs.
     fn read_only(&mut self, server: usize, on: bool) -> bool;
     fn semi_master(&mut self, server: usize, on: bool);
     fn set_id(&mut self, server: usize, id: u32);
@@ -24,14 +24,14 @@ pub(crate) trait Trio {
     fn stop_slave(&mut self, server: usize);
     fn reset_slave(&mut self, server: usize);
     fn rows(&mut self, server: usize) -> Vec<u64>;
-    /// Sequence received, sequence applied.
+    /// Returns the last received and the last applied sequence number.
     fn positions(&mut self, server: usize) -> (u64, u64);
-    /// Sequence and server id of the last transaction in the binary log.
+    /// Returns the sequence number and server id of the last transaction in the binary log.
     fn binlog(&mut self, server: usize) -> Option<(u64, u32)>;
     fn error(&mut self, server: usize) -> Option<Stopped>;
-    /// Replication goes on until nothing moves.
+    /// Runs replication until it makes no more progress.
     fn settle(&mut self);
-    /// Notes an answer: both trios must give the same ones.
+    /// Records an observation. The model and the real servers must record the same ones.
     fn see(&mut self, what: String);
     fn seen(&self) -> &[String];
 }
@@ -40,21 +40,21 @@ type Script = fn(&mut dyn Trio);
 
 pub(crate) const SCRIPTS: &[(&str, Script)] = &[
     ("one acknowledgement releases a commit", one_acknowledgement_releases),
-    ("what a replica had before it acknowledges it does not acknowledge", late_acknowledger),
-    ("two such commits are waited for for ever, until a restart", never_acknowledged),
-    ("without a replica a commit hangs, and switching off says OK", switching_off_lies),
+    ("a replica does not acknowledge what it received before becoming semi-synchronous", late_acknowledger),
+    ("two such commits hang until a restart", never_acknowledged),
+    ("a commit hangs without a replica, and disabling semi-sync returns OK", switching_off_lies),
     ("STOP SLAVE loses what was acknowledged", stop_slave_loses),
     ("STOP SLAVE IO_THREAD keeps it", stop_io_keeps),
-    ("a restart of the replica loses it", restart_loses),
-    ("role MASTER keeps what nobody acknowledged", role_master_diverges),
-    ("role SLAVE cuts it off", role_slave_rejoins),
-    ("under another id it rejoins without acknowledging", another_id_rejoins),
-    ("SIGTERM commits what waits", sigterm_diverges),
-    ("read_only hangs behind a commit that waits", read_only_hangs),
-    ("a write on a replica stops it, and it still acknowledges", errant_write),
+    ("restarting the replica loses it", restart_loses),
+    ("role MASTER keeps an unacknowledged commit", role_master_diverges),
+    ("role SLAVE truncates it", role_slave_rejoins),
+    ("a server with a new id rejoins without acknowledging", another_id_rejoins),
+    ("SIGTERM commits waiting transactions", sigterm_diverges),
+    ("read_only hangs behind a waiting commit", read_only_hangs),
+    ("a write on a replica stops its SQL thread, but it still acknowledges", errant_write),
 ];
 
-/// Server 0 leads, the others acknowledge.
+/// Starts server 0 as the primary and the others as semi-synchronous replicas.
 fn group(trio: &mut dyn Trio) {
     trio.start(0, Role::Master, 1);
     for (replica, id) in [(1, 2), (2, 3)] {
@@ -88,7 +88,7 @@ fn error(trio: &mut dyn Trio, server: usize) -> Option<Stopped> {
     error
 }
 
-/// Server 1 takes over from a dead server 0, as a failover does it.
+/// Promotes server 1 after server 0 has died, as a failover does.
 fn promote(trio: &mut dyn Trio) {
     trio.stop_io(1);
     trio.settle();
@@ -105,14 +105,14 @@ fn one_acknowledgement_releases(trio: &mut dyn Trio) {
     trio.stop_io(1);
     insert(trio, 0, 2);
     assert_eq!(outcome(trio, 2), Outcome::Hangs);
-    assert_eq!(rows(trio, 0), [1], "nobody sees it before it is acknowledged");
+    assert_eq!(rows(trio, 0), [1], "a row is invisible until it is acknowledged");
     trio.start_io(1);
     assert_eq!(outcome(trio, 2), Outcome::Acknowledged);
     trio.settle();
     assert_eq!((rows(trio, 0), rows(trio, 1), rows(trio, 2)), (vec![1, 2], vec![1, 2], vec![]));
 }
 
-/// A replica receives a row while it does not acknowledge, and begins to.
+/// A replica receives a row asynchronously and then becomes semi-synchronous.
 fn late_acknowledger(trio: &mut dyn Trio) {
     group(trio);
     trio.settle();
@@ -136,7 +136,8 @@ fn late_acknowledger(trio: &mut dyn Trio) {
     );
 }
 
-/// It has received two groups of commits by then: the third is not written before the first is over.
+/// The replica has received two commit groups before it becomes semi-synchronous. The third group is not
+/// written until the first has completed.
 fn never_acknowledged(trio: &mut dyn Trio) {
     group(trio);
     trio.settle();
@@ -180,7 +181,7 @@ fn switching_off_lies(trio: &mut dyn Trio) {
     assert_eq!(outcome(trio, 1), Outcome::Acknowledged);
 }
 
-/// Five rows that server 1 alone has received, acknowledged and not applied; then the primary dies.
+/// Writes five rows that only server 1 receives and acknowledges but does not apply, then kills the primary.
 fn received_only(trio: &mut dyn Trio) {
     group(trio);
     trio.settle();
@@ -221,7 +222,8 @@ fn restart_loses(trio: &mut dyn Trio) {
     assert!(rows(trio, 1).is_empty());
 }
 
-/// Row 1 is acknowledged, row 2 by nobody; then the primary ends as `end` says and server 1 takes over.
+/// Writes row 1, which is acknowledged, and row 2, which is not. Then stops the primary with `end` and
+/// promotes server 1.
 fn unacknowledged(trio: &mut dyn Trio, end: fn(&mut dyn Trio)) {
     group(trio);
     insert(trio, 0, 1);
@@ -251,7 +253,7 @@ fn role_master_diverges(trio: &mut dyn Trio) {
 fn role_slave_rejoins(trio: &mut dyn Trio) {
     unacknowledged(trio, |trio| trio.kill(0));
     trio.start(0, Role::Slave, 1);
-    // Whether row 1, acknowledged, is cut off as well depends on the moment: it is fetched again.
+    // Whether the acknowledged row 1 is truncated as well depends on timing. If so, it is fetched again.
     assert!(!trio.rows(0).contains(&2));
     trio.follow(0, 1, true);
     trio.settle();
@@ -259,8 +261,8 @@ fn role_slave_rejoins(trio: &mut dyn Trio) {
     assert_eq!((error, rows(trio, 0)), (None, vec![1, 3]));
 }
 
-/// With the semi-synchronous side off a server skips transactions of its own id: what was cut off would never come back.
-/// Under another id they are anybody's, and it need not acknowledge before it may.
+/// With semi-sync disabled, a replica skips transactions with its own id, so truncated rows would never
+/// return. With a new id it applies them like any others, and need not acknowledge before it is allowed to.
 fn another_id_rejoins(trio: &mut dyn Trio) {
     unacknowledged(trio, |trio| trio.kill(0));
     trio.start(0, Role::Slave, 1);
@@ -278,7 +280,7 @@ fn another_id_rejoins(trio: &mut dyn Trio) {
 fn sigterm_diverges(trio: &mut dyn Trio) {
     unacknowledged(trio, |trio| trio.terminate(0));
     trio.start(0, Role::Slave, 1);
-    assert_eq!(rows(trio, 0), [1, 2], "an orderly end leaves nothing to cut off");
+    assert_eq!(rows(trio, 0), [1, 2], "a clean shutdown leaves nothing to truncate");
     trio.follow(0, 1, true);
     trio.settle();
     let error = error(trio, 0);

@@ -1,4 +1,4 @@
-//! The simulator's servers, whose replication runs by itself as real ones' does.
+//! The simulator's model servers, with replication running automatically as on real servers.
 
 use super::scripts::Trio;
 use elpis_sim::mariadb::{Outcome, Role, Servers, Stopped};

@@ -1,4 +1,4 @@
-//! The emulator's command line.
+//! Builds the QEMU command line.
 
 use super::{Firmware, Guest, Place, built, free_port};
 use crate::boot::disk::Disk;
@@ -9,26 +9,27 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// Features that the guest's kernel uses, none that cost emulation dearly.
+/// CPU features that the guest's kernel uses, without those that are expensive to emulate.
 const CPU: &str = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+aes,+pclmulqdq";
 
-/// A machine that is not started yet.
+/// Configuration of an emulated machine.
 #[derive(Clone, Copy)]
 pub(super) struct Machine<'a> {
     pub(super) firmware: Firmware,
     pub(super) medium: Option<&'a Path>,
     pub(super) disk: Option<&'a Disk>,
     pub(super) stick: Option<&'a Disk>,
-    /// What the firmware tries first.
+    /// The device that the firmware tries first.
     pub(super) first: First,
     pub(super) place: Option<&'a Place>,
-    /// Last byte of the address that DHCP gives.
+    /// Last byte of the address that DHCP assigns.
     pub(super) lease: u8,
     pub(super) logs: Option<&'a LogServer>,
     pub(super) tpm: Option<&'a Tpm>,
-    /// More options of the kernel: it is started without a boot loader.
+    /// Extra kernel options. If set, the kernel is started without a boot loader.
     pub(super) options: Option<&'a str>,
-    /// Folder with a kernel and an initrd of another system, which find their root by themselves.
+    /// Directory with the kernel and initrd of another operating system, which locate their own root file
+    /// system.
     pub(super) direct: Option<&'a Path>,
     pub(super) memory_mib: u32,
     pub(super) processors: u32,
@@ -87,7 +88,7 @@ impl Guest {
             ]);
         }
         if let Some(Disk(file)) = machine.disk {
-            // What the guest flushes is on the file when it is told so.
+            // Data that the guest flushes is in the file by the time the flush completes.
             let disk = format!("file={},id=disk,format=raw,if=none,cache=writeback", file.path().display());
             command.args([
                 "-drive",
@@ -124,7 +125,7 @@ impl Guest {
         }
         let at = format!("10.0.2.{}", machine.lease);
         command
-            // Nothing of the guest leaves this machine.
+            // No guest traffic leaves the host.
             .arg("-netdev")
             .arg(format!(
                 "user,id=n0,restrict=on,dhcpstart={at},hostfwd=tcp:127.0.0.1:{console}-{at}:443,hostfwd=tcp:127.0.0.1:{tentacle}-{at}:41121,hostfwd=tcp:127.0.0.1:{ssh}-{at}:22{}",
@@ -137,11 +138,11 @@ impl Guest {
             let made = match machine.firmware {
                 Firmware::Secure { ours: true } => {
                     let certificate =
-                        std::fs::read(built("secure-boot.cer")).expect("make iso-test makes it");
+                        std::fs::read(built("secure-boot.cer")).expect("make iso-test creates it");
                     enrol::variables(&blank, &certificate, Path::new(&variables));
                     Ok(0)
                 }
-                // Some key that everybody knows.
+                // A publicly known test key.
                 Firmware::Secure { ours: false } => {
                     std::fs::copy(ovmf.join("OVMF_VARS_4M.snakeoil.fd"), &variables)
                 }
@@ -153,7 +154,7 @@ impl Guest {
             command.args(["-drive", &code, "-drive"]);
             command.arg(format!("if=pflash,format=raw,unit=1,file={variables}"));
             if secure {
-                // Variables are written by the firmware alone.
+                // Only the firmware may write the variables.
                 command.args(["-global", "driver=cfi.pflash01,property=secure,value=on"]);
                 command.args(["-global", "ICH9-LPC.disable_s3=1"]);
             }
@@ -170,7 +171,7 @@ impl Guest {
     }
 }
 
-/// Kernel and initrd of the image, as a boot loader would take them; returns the options that it would give.
+/// Extracts the image's kernel and initrd, and returns the options that the boot loader would pass.
 fn extract(medium: &Path, to: &Path) -> String {
     std::fs::create_dir(to.join("live")).unwrap();
     let mut command = Command::new("xorriso");

@@ -1,4 +1,4 @@
-//! Virtual addresses, as the kernels of the nodes and a machine beside them see them.
+//! Virtual IPs, as seen by the nodes' kernels and by another machine on the network.
 
 use super::{NODES, World, space};
 use elpis_node_api::Method;
@@ -11,7 +11,7 @@ impl World {
         self.ask(1, Method::POST, "/v1/cluster/address", Some(&order)).map(drop)
     }
 
-    /// Nodes whose kernel has it.
+    /// Returns the nodes whose kernel has the address.
     pub(crate) fn holders(&self, address: &str) -> Vec<u8> {
         let has = |node: &u8| {
             let mut ip = Command::new("ip");
@@ -21,7 +21,8 @@ impl World {
         (1..=NODES).filter(has).collect()
     }
 
-    /// A Tentacle server answers there, asked from a machine beside the nodes.
+    /// Returns whether a Tentacle server accepts connections at the address from another machine on the
+    /// network.
     pub(crate) fn answers(&self, address: &str) -> bool {
         let connect = format!("exec 3<>/dev/tcp/{address}/7003");
         let mut asked = Command::new("ip");
@@ -29,7 +30,7 @@ impl World {
         asked.output().unwrap().status.success()
     }
 
-    /// No work for this node any more, or again.
+    /// Drains or undrains a node.
     pub(crate) fn drain(&self, node: u8, drain: bool) {
         let order = if drain { "/v1/node/drain" } else { "/v1/node/undrain" };
         self.ask(node, Method::POST, order, Some(&json!({ "node": super::name(node) }))).unwrap();

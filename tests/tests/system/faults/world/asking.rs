@@ -1,4 +1,4 @@
-//! What nodes say, and waiting until they say it.
+//! Queries the nodes' status and waits for conditions on it.
 
 use super::{LOOK, NODES, World, all_owned, name};
 use elpis_node_api::Method;
@@ -11,10 +11,10 @@ const QUESTION: Duration = Duration::from_millis(800);
 impl World {
     pub(crate) fn ledger(&self, from: i64, to: i64) -> Value {
         let path = format!("/api/v1/ledger?from={from}&to={to}");
-        (1..=NODES).find_map(|node| self.api(node, &path).ok()).expect("no node says what the ledger holds")
+        (1..=NODES).find_map(|node| self.api(node, &path).ok()).expect("no node returned the run history")
     }
 
-    /// Asks the API of a node.
+    /// Sends a GET request to a node's API.
     pub(crate) fn api(&self, node: u8, path: &str) -> Result<Value, String> {
         self.request(&self.socket(node, "api.sock"), Method::GET, path, None)
     }
@@ -31,7 +31,7 @@ impl World {
             let asked = elpis_node_api::request::<Value>(socket, method, path, body);
             match tokio::time::timeout(limit, asked).await {
                 Ok(answer) => answer.map_err(|error| error.to_string()),
-                Err(_) => Err("no answer in time".to_owned()),
+                Err(_) => Err("request timed out".to_owned()),
             }
         })
     }
@@ -50,12 +50,12 @@ impl World {
         self.ask(node, Method::GET, "/v1/status", None).ok()
     }
 
-    /// Of a node that knows a master.
+    /// Returns the status from any node that knows a master.
     pub(crate) fn any_status(&self) -> Option<Value> {
         (1..=NODES).filter_map(|node| self.status(node)).find(|status| !status["master"].is_null())
     }
 
-    /// The master's number.
+    /// Returns the master's node number.
     pub(crate) fn master(&self) -> u8 {
         let begin = Instant::now();
         loop {
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// The node with the most work that is not this one.
+    /// Returns the node with the most shards, other than `excluded`.
     pub(crate) fn busiest_but(&self, not: Option<u8>) -> u8 {
         let status = self.any_status().unwrap();
         let node = (1..=NODES)
@@ -81,7 +81,7 @@ impl World {
         node
     }
 
-    /// The node of this id.
+    /// Returns the number of the node with this cluster id.
     pub(crate) fn numbered(&self, id: u64) -> u8 {
         let status = self.any_status().unwrap();
         let lines = status["nodes"].as_array().unwrap();
@@ -94,7 +94,7 @@ impl World {
         nodes.iter().find(|line| line["name"] == name(node).as_str()).unwrap()["shards"].as_u64().unwrap()
     }
 
-    /// How many failovers moved shards of a node.
+    /// Returns the number of failovers that moved this node's shards.
     pub(crate) fn reassignments(&self, node: u8) -> usize {
         let status = self.any_status().unwrap();
         let failovers = status["failovers"].as_array().unwrap();
@@ -102,7 +102,7 @@ impl World {
         failovers.iter().filter(of_it).count()
     }
 
-    /// Waits; returns how long it took.
+    /// Waits until the condition is true, and returns the elapsed time.
     pub(crate) fn until(
         &self,
         what: &str,
@@ -113,7 +113,7 @@ impl World {
         while !good(self) {
             assert!(
                 begin.elapsed() < limit,
-                "not within {limit:?}: {what}; status: {:?}{}",
+                "timed out after {limit:?} waiting for: {what}; status: {:?}{}",
                 self.any_status(),
                 self.logs()
             );
@@ -122,9 +122,9 @@ impl World {
         begin.elapsed()
     }
 
-    /// Waits until the others own everything.
+    /// Waits until the other nodes own all shards.
     pub(crate) fn until_lost(&self, node: u8, limit: Duration) -> Duration {
-        self.until("the others own every shard", limit, |world| {
+        self.until("the other nodes own every shard", limit, |world| {
             let others = (1..=NODES).filter(|other| *other != node);
             others
                 .filter_map(|other| world.status(other))
@@ -132,7 +132,7 @@ impl World {
         })
     }
 
-    /// Waits until a node is up, fit, holds a lease, and nothing is without an owner.
+    /// Waits until a node is up, is healthy and holds a lease, and every shard has an owner.
     pub(crate) fn until_back(&self, node: u8) {
         self.until("the node is back", Duration::from_secs(40), |world| {
             world.any_status().is_some_and(|status| {

@@ -1,4 +1,4 @@
-//! A node whose wall clock is wrong: its processes start with a library before libc's that moves `CLOCK_REALTIME` alone.
+//! Skews a node's wall clock: its processes start with a preloaded library that shifts only `CLOCK_REALTIME`.
 
 use super::World;
 use std::process::Command;
@@ -17,7 +17,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 "#;
 
 impl World {
-    /// What the node starts from now on has a clock that is wrong by so many seconds.
+    /// Shifts the clock of the node's processes that start from now on by this many seconds.
     pub(crate) fn set_clock(&mut self, node: u8, off_s: i64) {
         let source = self.dir.path().join("clock.c");
         let library = self.dir.path().join("clock.so");

@@ -1,10 +1,11 @@
-//! The database of the faults, with an administrator's hands: its commits can be made to hang.
+//! Admin access to the external database, for making its commits hang.
 
 use super::World;
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// What a connection is in while its COMMIT waits: the first of them in the binary log, the others behind it.
+/// SQL condition for the states of a connection whose COMMIT is waiting: the first one waits in the binary
+/// log, and the others queue behind it.
 const HANGS: &str = "(STATE LIKE 'Waiting for semi-sync ACK%' OR STATE='Commit')";
 
 impl World {
@@ -17,7 +18,7 @@ impl World {
         String::from_utf8_lossy(&done.stdout).trim().to_owned()
     }
 
-    /// Every COMMIT waits from now on, for a replica that does not exist.
+    /// Makes every COMMIT wait for a replica that does not exist.
     pub(crate) fn hold_commits(&self) {
         self.sql(
             "SET GLOBAL rpl_semi_sync_master_timeout=18446744073709551615, GLOBAL rpl_semi_sync_master_wait_no_slave=1, \
@@ -25,12 +26,12 @@ impl World {
         );
     }
 
-    /// What waits is made good.
+    /// Lets the waiting commits complete.
     pub(crate) fn let_commits_go(&self) {
         self.sql("SET GLOBAL rpl_semi_sync_master_enabled=0");
     }
 
-    /// Ids of the nodes whose data servers have a COMMIT that waits.
+    /// Returns the ids of the nodes whose data servers have a waiting COMMIT.
     pub(crate) fn in_commit(&self) -> BTreeSet<u64> {
         let users = format!(
             "SELECT USER FROM information_schema.PROCESSLIST WHERE USER LIKE '%-data' AND INFO='COMMIT' AND {HANGS}"

@@ -1,10 +1,10 @@
-//! What fails on the way between nodes.
+//! Network faults between nodes.
 
 use super::{World, must, space};
 use std::process::Command;
 
 impl World {
-    /// Takes the node's cable out.
+    /// Disconnects the node from the bridge.
     pub(crate) fn cut(&self, node: u8) {
         must(&format!("-n {} link set p{node} down", space(0)));
     }
@@ -13,7 +13,7 @@ impl World {
         must(&format!("-n {} link set p{node} up", space(0)));
     }
 
-    /// What it sends is lost; it still hears.
+    /// Drops the node's outbound traffic. It can still receive.
     pub(crate) fn mute(&self, node: u8) {
         self.nft(node, "add table inet elpis_test; add chain inet elpis_test out { type filter hook output priority 0; }; add rule inet elpis_test out oifname v0 drop");
     }
@@ -27,7 +27,7 @@ impl World {
         assert!(done.status.success(), "nft {rules}: {}", String::from_utf8_lossy(&done.stderr));
     }
 
-    /// Nothing of the database gets to other nodes or from them; everything else does.
+    /// Blocks database traffic between this node and the others. All other traffic passes.
     pub(crate) fn cut_gate(&self, node: u8) {
         self.nft(node, "add table inet elpis_test; add chain inet elpis_test out { type filter hook output priority 0; }; add rule inet elpis_test out oifname v0 tcp dport 7004 drop; add rule inet elpis_test out oifname v0 tcp sport 7004 drop");
     }

@@ -1,4 +1,4 @@
-//! Copies of the database on the nodes.
+//! Access to the database servers that the nodes run.
 
 use super::{NODES, PASSWORD, World, name, program};
 use nix::sys::signal::{Signal, kill};
@@ -10,23 +10,23 @@ use std::path::PathBuf;
 use std::process::Command;
 
 impl World {
-    /// The way that a server of this node takes to the primary.
+    /// Returns the options for connecting to the primary through this node's database proxy.
     pub(crate) fn through_gate(&self, node: u8) -> MySqlConnectOptions {
         let options = MySqlConnectOptions::new().socket(self.socket(node, "gate/db.sock"));
         options.username("elpis-admin").password(PASSWORD).database("elpis").disable_statement_logging()
     }
 
-    /// The socket of a node's own server.
+    /// Returns the socket of a node's database server.
     pub(crate) fn own_socket(&self, node: u8) -> PathBuf {
         self.folder(node).join("database/gate/s")
     }
 
-    /// Number of the primary's node, as this status has it.
+    /// Returns the number of the primary's node according to this status.
     pub(crate) fn primary(status: &Value) -> u8 {
         (1..=NODES).find(|node| status["database"]["primary"] == name(*node).as_str()).unwrap()
     }
 
-    /// Servers outlive their node agents.
+    /// Stops the database servers, which outlive their node daemons.
     pub(super) fn end_databases(&self) {
         if !self.managed {
             let dir = self.dir.path().join("dev");
