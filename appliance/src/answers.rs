@@ -1,5 +1,6 @@
-//! What the machine was told: options of the kernel's command line that begin with `elpis.`, the same in a file on a stick,
-//! and in one on its state disk, which an installation and the status screen write.
+//! Boot configuration: the `elpis.*` options of the kernel command line. The same options can come from a
+//! file on a USB drive, and from the `answers` file on the state disk, which the installer and the status
+//! screen write.
 
 use crate::choice::{Choice, choice_of};
 use crate::encryption::Unlock;
@@ -12,52 +13,59 @@ mod ssh;
 pub use servers::{LogServer, TimeServer, time_sources};
 pub use ssh::{SshKey, authorized_keys};
 
-/// Answers to the questions of the first start. All may be missing: the machine asks nothing.
+/// Boot configuration of the machine. Every option is optional, so the first boot never prompts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answers {
-    /// `elpis.name=`: the node's name.
+    /// `elpis.name=`: the node name.
     pub name: Option<String>,
-    /// `elpis.address=10.0.0.1/24` and, where it has to leave its network, `elpis.gateway=10.0.0.254`: of the first
-    /// wired network card, in place of DHCP; `dhcp` takes them back. `elpis.dns=10.0.0.53,10.0.0.54`: its name servers.
+    /// `elpis.address=10.0.0.1/24`: static address of the first wired interface, instead of DHCP; `dhcp`
+    /// reverts to DHCP. `elpis.gateway=10.0.0.254` sets the gateway, which is needed to reach other networks,
+    /// and `elpis.dns=10.0.0.53,10.0.0.54` the DNS servers.
     pub address: Option<Address>,
-    /// `elpis.timezone=Europe/Berlin`: what agents' local times and cron patterns are meant by; without it UTC.
+    /// `elpis.timezone=Europe/Berlin`: time zone for agents' local timestamps and for cron expressions.
+    /// Defaults to UTC.
     pub timezone: Option<String>,
-    /// `elpis.plain=10.0.0.0/8,…`: networks whose agents may come without TLS; `none` takes them back.
+    /// `elpis.plain=10.0.0.0/8,…`: networks from which agents may connect without TLS; `none` clears the
+    /// list.
     pub plain: Option<String>,
-    /// `elpis.ntp=10.0.0.1,nts:time.example.org`: servers of the time, in place of Debian's; `nts:` asks for proof,
-    /// `none` is Debian's.
+    /// `elpis.ntp=10.0.0.1,nts:time.example.org`: NTP servers to use instead of Debian's pool. The `nts:`
+    /// prefix requires authenticated responses; `none` reverts to Debian's pool.
     pub ntp: Vec<TimeServer>,
-    /// `elpis.logs=HOST:PORT` or `elpis.logs=HOST:PORT,SHA256`: where the machine's journal goes; `none` takes it back.
+    /// `elpis.logs=HOST:PORT` or `elpis.logs=HOST:PORT,SHA256`: log server to which the journal is forwarded;
+    /// `none` disables forwarding.
     pub logs: Option<LogServer>,
-    /// `elpis.updates=https://HOST/elpis.iso`: where an operator's order fetches a newer image from; `none` takes it back.
+    /// `elpis.updates=https://HOST/elpis.iso`: URL from which a newer image is downloaded when an operator
+    /// requests an update; `none` clears the URL.
     pub updates: Option<String>,
-    /// `elpis.ssh=KEY,…`: who may log in by SSH, as root; without it nobody. Root keeps them, never the file of answers, which
-    /// belongs to the node agent.
+    /// `elpis.ssh=KEY,…`: public keys that may log in as root over SSH. Without keys, SSH is disabled. The
+    /// keys are stored in a file that root owns, never in the `answers` file, which the node daemon owns.
     pub ssh: Vec<SshKey>,
-    /// `elpis.join=HOST:PORT` and `elpis.words=a-b-c-d-e-f`: the cluster to join; without, one of its own is formed.
+    /// `elpis.join=HOST:PORT` and `elpis.words=a-b-c-d-e-f`: the cluster to join. Without these options, the
+    /// node forms its own cluster.
     pub join: Option<Join>,
-    /// `elpis.roles=data-server,console`: what the node is to do when it becomes a member; `all` is as without it. Later
-    /// the cluster's orders count.
+    /// `elpis.roles=data-server,console`: roles that the node requests when it becomes a member; `all` is the
+    /// default. Later role changes in the cluster take precedence.
     pub roles: Option<Chosen>,
-    /// `elpis.install=vda`, `elpis.install=vda,erase`, `elpis.install=auto`: a disk to install on; the machine powers
-    /// off afterwards.
-    /// `elpis.encrypt=tpm` beside it: the disk's state is encrypted. `passphrase` is for a person to type: it says how.
+    /// `elpis.install=vda`, `elpis.install=vda,erase` or `elpis.install=auto`: the disk to install on. The
+    /// machine powers off afterwards. Adding `elpis.encrypt=tpm` encrypts the state on the disk.
+    /// `elpis.encrypt=passphrase` needs interactive input, so the screen explains how to enter the
+    /// passphrase.
     pub install: Option<Choice>,
 }
 
-/// An address of this machine.
+/// Static network configuration of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address {
     pub ip: Ipv4Addr,
-    /// Bits of the network, 1 to 30.
+    /// Prefix length, 1 to 30.
     pub prefix: u8,
     pub gateway: Option<Ipv4Addr>,
-    /// Name servers: as many as resolvers ask.
+    /// DNS servers. Resolvers use at most three.
     pub dns: [Option<IpAddr>; 3],
 }
 
 impl Address {
-    /// PURE: settings of systemd-networkd for the card with this name.
+    /// Returns the systemd-networkd configuration for the named interface.
     #[must_use]
     pub fn network_file(&self, card: &str) -> String {
         let gateway = self.gateway.map(|gateway| format!("Gateway={gateway}\n")).unwrap_or_default();
@@ -72,9 +80,9 @@ impl Address {
 /// A cluster to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// Host and port of a member.
+    /// Host and port of a cluster member.
     pub address: String,
-    /// Six words, separated by spaces.
+    /// The join code: six words, separated by spaces.
     pub words: String,
 }
 
@@ -95,12 +103,12 @@ const KNOWN: [&str; 15] = [
     "elpis.install",
     "elpis.encrypt",
 ];
-/// Longest file of a person, in bytes.
+/// Maximum size of a user-supplied configuration file, in bytes.
 pub const FILE_MOST: usize = 16 << 10;
-/// Options that others read: the initrd and the kernel's own.
+/// Options that the initrd and the kernel consume, and that are ignored here.
 const OTHERS: [&str; 4] = ["elpis.roothash", "elpis.offset", "elpis.from", "elpis.test"];
 
-/// An option, and where it was read: what a mistake in it is said with.
+/// An unvalidated option with its source location, which is used as the prefix of error messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
     place: String,
@@ -108,7 +116,7 @@ pub struct Said {
     value: String,
 }
 
-/// PURE: options of a command line, or of a file that was written as one.
+/// Extracts the `elpis.*` options from a kernel command line, or from a file in the same format.
 #[must_use]
 pub fn on_line(text: &str) -> Vec<Said> {
     let options = text.split_whitespace().filter(|option| option.starts_with("elpis."));
@@ -119,17 +127,17 @@ pub fn on_line(text: &str) -> Vec<Said> {
     options.map(said).collect()
 }
 
-/// PURE: what a person wrote into the file of this name, one a line, as `name = north`: `elpis.` before it is not needed,
-/// `#` begins a comment.
+/// Extracts the options from the user-written file called `name`, which has one option per line, such as
+/// `name = north`. The `elpis.` prefix is optional, and `#` starts a comment.
 ///
 /// # Errors
-/// What is wrong with all of it.
+/// If the file is too large or is not UTF-8.
 pub fn in_file(name: &str, bytes: &[u8]) -> Result<Vec<Said>, String> {
     if bytes.len() > FILE_MOST {
-        return Err(format!("{name} is longer than {FILE_MOST} bytes: nothing of it was taken"));
+        return Err(format!("{name} is larger than {FILE_MOST} bytes and was ignored"));
     }
     let text = std::str::from_utf8(bytes)
-        .map_err(|_| format!("{name} is no UTF-8 text: save it as that; nothing of it was taken"))?;
+        .map_err(|_| format!("{name} is not UTF-8 text and was ignored: save it as UTF-8"))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let lines = (1..).zip(text.lines().map(str::trim));
     let said = |(number, line): (usize, &str)| {
@@ -150,13 +158,14 @@ pub fn in_file(name: &str, bytes: &[u8]) -> Result<Vec<Said>, String> {
 }
 
 impl Answers {
-    /// PURE: reads a command line. What is wrong is said and left out.
+    /// Parses a kernel command line. Invalid options are skipped and returned as error messages.
     #[must_use]
     pub fn parse(line: &str) -> (Answers, Vec<String>) {
         Answers::read(&on_line(line))
     }
 
-    /// PURE: reads options; of two the later one holds. What is wrong is said and left out.
+    /// Builds the configuration from options. If an option is repeated, the last one wins. Invalid options
+    /// are skipped and returned as error messages.
     #[must_use]
     pub fn read(said: &[Said]) -> (Answers, Vec<String>) {
         let (mut answers, mut wrong) = (Answers::default(), Vec::new());
@@ -168,7 +177,8 @@ impl Answers {
             match key.as_str() {
                 "elpis.name" if is_name(value) => answers.name = Some(value.to_owned()),
                 "elpis.name" => wrong.push(format!(
-                    "elpis.name={value}: a name has small letters, digits and dashes; a name was made"
+                    "elpis.name={value}: a name may contain only lowercase letters, digits and \
+                     hyphens; using a generated name"
                 )),
                 "elpis.join"
                     if value.rsplit_once(':').is_some_and(|(host, port)| {
@@ -177,41 +187,44 @@ impl Answers {
                 {
                     address = Some(value.to_owned());
                 }
-                "elpis.join" => wrong.push(format!("elpis.join={value}: HOST:PORT of a member is needed")),
+                "elpis.join" => wrong.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member")),
                 "elpis.address" if value == "dhcp" => (answers.address, gateway, dns) = (None, None, None),
                 "elpis.address" => match of_machine(value) {
                     Some(address) => answers.address = Some(address),
                     None => wrong.push(format!(
-                        "elpis.address={value}: an address and the bits of its network are needed, as 10.0.0.1/24; \
-                         DHCP is asked"
+                        "elpis.address={value}: expected an IP address with prefix length, such as \
+                         10.0.0.1/24; using DHCP"
                     )),
                 },
                 "elpis.gateway" => match value.parse() {
                     Ok(ip) => gateway = Some(ip),
-                    Err(_) => wrong.push(format!("elpis.gateway={value}: an IPv4 address is needed")),
+                    Err(_) => wrong.push(format!("elpis.gateway={value}: expected an IPv4 address")),
                 },
                 "elpis.dns" => match name_servers(value) {
                     Some(servers) => dns = Some(servers),
                     None => wrong.push(format!(
-                        "elpis.dns={value}: up to three addresses are needed, as 10.0.0.53,10.0.0.54"
+                        "elpis.dns={value}: expected up to three IP addresses, such as \
+                         10.0.0.53,10.0.0.54"
                     )),
                 },
                 "elpis.timezone" if value == "UTC" => answers.timezone = None,
                 "elpis.timezone" if is_zone(value) => answers.timezone = Some(value.to_owned()),
                 "elpis.timezone" => wrong.push(format!(
-                    "elpis.timezone={value}: the name of a time zone is needed, as Europe/Berlin; it stays UTC"
+                    "elpis.timezone={value}: expected a time zone name, such as Europe/Berlin; using \
+                     UTC"
                 )),
                 "elpis.plain" if value == "none" => answers.plain = None,
                 "elpis.plain" if value.split(',').all(|part| network(part).is_some()) => answers.plain = Some(value.to_owned()),
                 "elpis.plain" => {
-                    wrong.push(format!("elpis.plain={value}: networks are needed, as 10.0.0.0/8,192.168.1.0/24"));
+                    wrong.push(format!("elpis.plain={value}: expected a list of networks, such as \
+                     10.0.0.0/8,192.168.1.0/24"));
                 }
                 "elpis.ntp" if value == "none" => answers.ntp = Vec::new(),
                 "elpis.ntp" => match TimeServer::list(value) {
                     Some(servers) => answers.ntp = servers,
                     None => wrong.push(format!(
-                        "elpis.ntp={value}: names or addresses of up to {} servers are needed, as 10.0.0.1,nts:time.example.org; \
-                         Debian's are asked",
+                        "elpis.ntp={value}: expected names or IP addresses of up to {} servers, such \
+                         as 10.0.0.1,nts:time.example.org; using Debian's pool",
                         TimeServer::MOST
                     )),
                 },
@@ -223,7 +236,8 @@ impl Answers {
                 "elpis.updates" if value == "none" => answers.updates = None,
                 "elpis.updates" if servers::is_place(value) => answers.updates = Some(value.to_owned()),
                 "elpis.updates" => wrong.push(format!(
-                    "elpis.updates={value}: the address of an image is needed, as https://HOST/elpis.iso, without a name or a password in it"
+                    "elpis.updates={value}: expected an image URL without a user name or password, \
+                     such as https://HOST/elpis.iso"
                 )),
                 "elpis.ssh" => match SshKey::list(value) {
                     Ok(keys) => answers.ssh = keys,
@@ -231,57 +245,59 @@ impl Answers {
                 },
                 "elpis.roles" => match value.parse::<Chosen>() {
                     Ok(chosen) => answers.roles = Some(chosen).filter(|chosen| !chosen.is_all()),
-                    Err(why) => wrong.push(format!("elpis.roles={value}: {why}; it has all")),
+                    Err(why) => wrong.push(format!("elpis.roles={value}: {why}; using all roles")),
                 },
                 "elpis.install" => match choice_of(&value.replace(',', " ")) {
                     Ok(choice) => answers.install = Some(choice),
-                    Err(_) => wrong.push(format!("elpis.install={value}: a disk is needed, as vda or vda,erase, or auto")),
+                    Err(_) => wrong.push(format!("elpis.install={value}: expected a disk, such as vda or vda,erase, or auto")),
                 },
                 "elpis.encrypt" if value == "tpm" => encrypt = Some(Unlock::Tpm),
                 "elpis.encrypt" if value == "passphrase" => encrypt = Some(Unlock::Passphrase),
                 "elpis.encrypt" => {
                     unclear = true;
-                    wrong.push(format!("elpis.encrypt={value}: tpm or passphrase is needed; nothing is installed"));
+                    wrong.push(format!("elpis.encrypt={value}: expected tpm or passphrase; installation skipped"));
                 }
                 "elpis.words" => words = Some(value.replace(['-', '_', ','], " ")),
                 other if OTHERS.contains(&other) => {}
-                other => wrong.push(format!("{other}: not known; known are {}", KNOWN.join(", "))),
+                other => wrong.push(format!("{other}: unknown option; valid: {}", KNOWN.join(", "))),
             }
             wrong[before..].iter_mut().for_each(|text| text.insert_str(0, place));
         }
         match (&mut answers.address, gateway) {
             (Some(address), gateway) => (address.gateway, address.dns) = (gateway, dns.unwrap_or_default()),
             (None, Some(_)) => {
-                wrong.push("elpis.gateway without elpis.address: DHCP names its own".to_owned());
+                wrong.push("elpis.gateway without elpis.address: DHCP provides the gateway".to_owned());
             }
             (None, None) => {}
         }
         if dns.is_some() && answers.address.is_none() {
-            wrong.push("elpis.dns without elpis.address: DHCP names its own".to_owned());
+            wrong.push("elpis.dns without elpis.address: DHCP provides the DNS servers".to_owned());
         }
         match (&mut answers.install, encrypt) {
-            // Not in clear where somebody wanted it otherwise.
+            // Never install unencrypted if encryption was requested with an invalid value.
             (install, _) if unclear => *install = None,
             (Some(install), Some(by)) => install.encrypt = Some(by),
             (None, Some(_)) => {
-                wrong.push("elpis.encrypt without elpis.install: only an installation encrypts".to_owned());
+                wrong.push("elpis.encrypt without elpis.install: encryption can only be enabled during \
+                 installation".to_owned());
             }
             (_, None) => {}
         }
         match (address, words) {
             (Some(address), Some(words)) => answers.join = Some(Join { address, words }),
             (Some(_), None) => {
-                wrong.push("elpis.join without elpis.words: both are needed to join".to_owned());
+                wrong.push("elpis.join without elpis.words: both are required to join a cluster".to_owned());
             }
             (None, Some(_)) => {
-                wrong.push("elpis.words without elpis.join: both are needed to join".to_owned());
+                wrong.push("elpis.words without elpis.join: both are required to join a cluster".to_owned());
             }
             (None, None) => {}
         }
         (answers, wrong)
     }
 
-    /// As options again, one a line, for the machine's file of answers: everything but the disk to install on and who may log in.
+    /// Formats the configuration as options, one per line, for the `answers` file. The install target and the
+    /// SSH keys are omitted.
     #[must_use]
     pub fn options(&self) -> String {
         let mut lines = Vec::new();
@@ -315,7 +331,7 @@ impl Answers {
     }
 }
 
-/// PURE: a network, as `10.0.0.0/8`.
+/// Parses a network in CIDR notation, such as `10.0.0.0/8`.
 #[must_use]
 pub fn network(text: &str) -> Option<(IpAddr, u8)> {
     let (address, bits) = text.split_once('/')?;
@@ -332,7 +348,7 @@ fn name_servers(text: &str) -> Option<[Option<IpAddr>; 3]> {
     Some(servers)
 }
 
-/// A name as in the database of time zones; whether the machine knows it, the system says.
+/// Returns whether `text` has the syntax of a tz database name. Does not check that the zone is installed.
 fn is_zone(text: &str) -> bool {
     let part = |part: &str| {
         part.starts_with(|c: char| c.is_ascii_uppercase())
@@ -359,7 +375,7 @@ mod tests {
         let (answers, wrong) = Answers::parse(line);
         assert!(wrong.is_empty(), "{wrong:?}");
         assert_eq!(answers.name.as_deref(), Some("north"));
-        let join = answers.join.unwrap_or_else(|| panic!("no cluster to join"));
+        let join = answers.join.unwrap_or_else(|| panic!("the join target is missing"));
         assert_eq!((join.address.as_str(), join.words.as_str()), ("10.0.0.1:7946", "a b c d e f"));
         assert_eq!(Answers::parse("quiet"), (Answers::default(), Vec::new()));
     }
@@ -374,9 +390,9 @@ mod tests {
         assert_eq!(Answers::parse(&answers.options()), (answers.clone(), Vec::new()));
         let (again, _) = Answers::parse(&format!("{line} elpis.install=vda,erase"));
         assert_eq!(again.install, Some(Choice { disk: "vda".into(), erase: true, encrypt: None }));
-        assert_eq!(again.options(), answers.options(), "a disk is installed on once");
+        assert_eq!(again.options(), answers.options(), "the install target is not persisted");
         let (later, _) = Answers::parse(&format!("{line}\nelpis.name=south\n"));
-        assert_eq!(later.name.as_deref(), Some("south"), "the last one holds");
+        assert_eq!(later.name.as_deref(), Some("south"), "the last option wins");
     }
 
     #[test]
@@ -413,7 +429,7 @@ mod tests {
         let (answers, wrong) = Answers::read(&said);
         let known = KNOWN.join(", ");
         assert_eq!(wrong.len(), 3, "{wrong:?}");
-        assert_eq!(wrong[0], format!("elpis.txt, line 5: elpis.colour: not known; known are {known}"));
+        assert_eq!(wrong[0], format!("elpis.txt, line 5: elpis.colour: unknown option; valid: {known}"));
         assert!(wrong[1].starts_with("elpis.txt, line 9: elpis.ntp=here there: "), "{wrong:?}");
         assert!(wrong[2].starts_with("elpis.txt, line 10: elpis.name=: a name"), "{wrong:?}");
         assert_eq!(answers.name.as_deref(), Some("north"));
@@ -429,9 +445,9 @@ mod tests {
             (3, None, None, vec![])
         );
         let all = [said, on_line("elpis.name=south quiet")].concat();
-        assert_eq!(Answers::read(&all).0.name.as_deref(), Some("south"), "the last one holds");
+        assert_eq!(Answers::read(&all).0.name.as_deref(), Some("south"), "the last option wins");
         assert!(in_file("elpis.txt", &[0xff, 0xfe, b'n', 0]).unwrap_err().contains("UTF-8"));
-        assert!(in_file("elpis.txt", &[b'#'; FILE_MOST + 1]).unwrap_err().contains("longer"));
+        assert!(in_file("elpis.txt", &[b'#'; FILE_MOST + 1]).unwrap_err().contains("larger"));
         assert_eq!(in_file("elpis.txt", b""), Ok(Vec::new()));
     }
 
@@ -460,31 +476,31 @@ mod tests {
     #[test]
     fn mistakes_are_said() {
         for (line, why) in [
-            ("elpis.name=No", "small letters"),
+            ("elpis.name=No", "lowercase letters"),
             ("elpis.join=10.0.0.1", "HOST:PORT"),
             ("elpis.join=10.0.0.1:0 elpis.words=a", "HOST:PORT"),
             ("elpis.join=10.0.0.1:1", "without elpis.words"),
             ("elpis.words=a", "without elpis.join"),
-            ("elpis.address=10.0.0.1", "bits of its network"),
-            ("elpis.address=127.0.0.1/8", "bits of its network"),
-            ("elpis.address=10.0.0.1/33", "bits of its network"),
+            ("elpis.address=10.0.0.1", "prefix length"),
+            ("elpis.address=127.0.0.1/8", "prefix length"),
+            ("elpis.address=10.0.0.1/33", "prefix length"),
             ("elpis.gateway=here", "IPv4 address"),
-            ("elpis.dns=here", "up to three addresses"),
+            ("elpis.dns=here", "up to three IP addresses"),
             ("elpis.dns=10.0.0.1", "without elpis.address"),
-            ("elpis.timezone=../../etc/passwd", "name of a time zone"),
-            ("elpis.plain=10.0.0.0", "networks are needed"),
-            ("elpis.plain=10.0.0.0/33", "networks are needed"),
-            ("elpis.plain=10.0.0.0/8,", "networks are needed"),
+            ("elpis.timezone=../../etc/passwd", "a time zone name"),
+            ("elpis.plain=10.0.0.0", "a list of networks"),
+            ("elpis.plain=10.0.0.0/33", "a list of networks"),
+            ("elpis.plain=10.0.0.0/8,", "a list of networks"),
             ("elpis.ntp=", "up to 8 servers"),
             ("elpis.ntp=a,,b", "up to 8 servers"),
             ("elpis.ntp=a\\nallow", "up to 8 servers"),
             ("elpis.ntp=a,b,c,d,e,f,g,h,i", "up to 8 servers"),
             ("elpis.gateway=10.0.0.1", "without elpis.address"),
-            ("elpis.install=", "a disk is needed"),
-            ("elpis.install=vda,now", "a disk is needed"),
+            ("elpis.install=", "expected a disk"),
+            ("elpis.install=vda,now", "expected a disk"),
             ("elpis.encrypt=tpm", "without elpis.install"),
-            ("elpis.install=auto elpis.encrypt=yes", "nothing is installed"),
-            ("elpis.other=a", "not known"),
+            ("elpis.install=auto elpis.encrypt=yes", "installation skipped"),
+            ("elpis.other=a", "unknown option"),
         ] {
             let (answers, wrong) = Answers::parse(line);
             assert!(wrong.iter().any(|text| text.contains(why)), "{line}: {wrong:?}");

@@ -1,19 +1,19 @@
-//! What a person wants to install on. PURE.
+//! The disk that the user selected for installation, and its options. Performs no I/O.
 
 use crate::encryption::Unlock;
 
-/// A person's choice.
+/// The disk to install on, and how to prepare it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
     pub disk: String,
-    /// What it holds may go.
+    /// Whether existing data on the disk may be erased.
     pub erase: bool,
-    /// The state is encrypted, and who opens it.
+    /// Unlock method if the state is to be encrypted, otherwise `None`.
     pub encrypt: Option<Unlock>,
 }
 
 impl Choice {
-    /// The words that [`choice_of`] reads.
+    /// Returns the tokens that [`parse_install_target`] parses.
     #[must_use]
     pub fn words(&self) -> Vec<&str> {
         let encrypt = self.encrypt.map(|by| match by {
@@ -25,14 +25,15 @@ impl Choice {
     }
 }
 
-/// PURE: `DISK`, and behind it `erase` and either `encrypt` or `passphrase`, in any order.
+/// Parses `DISK`, optionally followed by `erase` and by either `encrypt` or `passphrase`, in any order.
 ///
 /// # Errors
-/// What is missing, in words.
+/// If the disk is missing, or an option is unknown or repeated. The message describes the syntax.
 pub fn choice_of(line: &str) -> Result<Choice, String> {
     let mut words = line.split_whitespace();
     let wrong = || {
-        "the name of a disk is needed, `erase` behind it when it holds something, `encrypt` or `passphrase` to encrypt it"
+        "expected a disk name, followed by `erase` if the disk is not empty, and `encrypt` or \
+         `passphrase` to encrypt it"
             .to_owned()
     };
     let disk = words.next().ok_or_else(wrong)?.to_owned();
@@ -66,7 +67,7 @@ mod tests {
             assert_eq!(words.and_then(|words| choice_of(&words)), choice_of(line), "{line}");
         }
         for line in ["", "vda now", "vda erase erase", "vda encrypt passphrase", "vda encrypt=tpm"] {
-            assert!(choice_of(line).unwrap_err().contains("name of a disk"), "{line}");
+            assert!(choice_of(line).unwrap_err().contains("expected a disk name"), "{line}");
         }
     }
 }

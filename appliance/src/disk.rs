@@ -1,30 +1,31 @@
-//! Disks: which may be installed on, how one is cut up, and what goes into its boot sectors. PURE.
+//! Disk selection, partition layout and boot sectors for the installer. Performs no I/O.
 
 use crate::choice::Choice;
 use serde::Deserialize;
 
 const MIB: u64 = 1_048_576;
-/// Bytes of a sector, as partition tables count.
+/// Sector size that partition tables use, in bytes.
 pub const SECTOR: u64 = 512;
-/// The smallest disk: two roots of 1 GiB, 2 GiB of state, and room for a database.
+/// Minimum disk size, in bytes: two root partitions of 1 GiB, 2 GiB of state, and space for a database.
 pub const SMALLEST_BYTES: u64 = 11 * 1_000_000_000;
-/// Longest list that the screen has room for.
+/// Maximum number of disks that fit on the screen.
 const MOST: usize = 8;
 
-/// A part of an installed disk.
+/// A partition of an installed disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Counted from 1: `iso/init` and `iso/disk.cfg` know them, too.
+    /// Partition number, starting at 1. `iso/init` and `iso/disk.cfg` rely on these numbers too.
     pub number: u32,
     pub label: &'static str,
-    /// `None`: all that is left.
+    /// Size in MiB, or `None` for all remaining space.
     pub mib: Option<u64>,
-    /// Type as sgdisk names it.
+    /// Partition type code for sgdisk.
     pub kind: &'static str,
 }
 
-/// An installed disk. Two roots: an update writes the one that does not run. The state's own part holds identity, keys
-/// and the Raft log, whose writes must not wait behind the database's.
+/// Partition layout of an installed disk. There are two root partitions, so that an update can write the
+/// inactive one. The identity, keys and Raft log are on a separate state partition, so that their writes do
+/// not queue behind database writes.
 pub const LAYOUT: [Part; 6] = [
     Part { number: 1, label: "elpis-bios", mib: Some(1), kind: "ef02" },
     Part { number: 2, label: "elpis-boot", mib: Some(512), kind: "ef00" },
@@ -34,7 +35,7 @@ pub const LAYOUT: [Part; 6] = [
     Part { number: 6, label: "elpis-data", mib: None, kind: "8300" },
 ];
 
-/// PURE: what sgdisk is told, for the whole layout.
+/// Returns the sgdisk arguments that create the whole layout.
 #[must_use]
 pub fn sgdisk_arguments() -> Vec<String> {
     let mut arguments = vec!["--clear".to_owned()];
@@ -47,7 +48,7 @@ pub fn sgdisk_arguments() -> Vec<String> {
     arguments
 }
 
-/// PURE: the device of a part: `/dev/vda3`, `/dev/nvme0n1p3`.
+/// Returns the device path of a partition, such as `/dev/vda3` or `/dev/nvme0n1p3`.
 #[must_use]
 pub fn part_device(disk: &str, number: u32) -> String {
     let between = if disk.ends_with(|c: char| c.is_ascii_digit()) { "p" } else { "" };
@@ -57,24 +58,24 @@ pub fn part_device(disk: &str, number: u32) -> String {
 /// A disk of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disk {
-    /// As the kernel names it: `vda`.
+    /// Kernel device name, such as `vda`.
     pub name: String,
     pub bytes: u64,
     pub model: String,
-    /// What is on it, in words; `None` = nothing.
+    /// Description of the contents, or `None` if the disk is empty.
     pub holds: Option<String>,
-    /// Elpis is installed on it.
+    /// Whether Elpis is installed on the disk.
     pub elpis: bool,
-    /// Why nothing can be installed on it.
+    /// Reason why the disk cannot be used for installation, if any.
     pub unfit: Option<String>,
 }
 
 impl Disk {
-    /// One line for the person who chooses.
+    /// Formats the disk as one line of the selection list.
     #[must_use]
     pub fn line(&self) -> String {
         let gigabytes = self.bytes / 1_000_000_000;
-        let holds = self.holds.as_ref().map_or_else(|| "empty".to_owned(), |what| format!("holds {what}"));
+        let holds = self.holds.as_ref().map_or_else(|| "empty".to_owned(), |what| format!("has {what}"));
         let tail = self.unfit.as_ref().unwrap_or(&holds);
         format!("{:<9} {gigabytes:>6} GB  {:<24} {tail}", self.name, self.model)
     }
@@ -103,14 +104,14 @@ struct Device {
     children: Vec<Device>,
 }
 
-/// What `lsblk` is asked for; see [`disks`].
+/// Arguments for `lsblk`; see [`candidate_disks`].
 pub const LSBLK: [&str; 4] =
     ["--json", "--bytes", "--output", "NAME,TYPE,SIZE,RO,MODEL,PTTYPE,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS"];
 
-/// PURE: the machine's disks by what `lsblk` lists, the medium that it started from left out.
+/// Returns the machine's disks from the output of `lsblk`, excluding the boot medium.
 ///
 /// # Errors
-/// It is not what lsblk writes.
+/// If the input is not valid `lsblk` JSON.
 pub fn disks(listed: &str, medium: Option<&str>) -> Result<Vec<Disk>, serde_json::Error> {
     let listed: Listed = serde_json::from_str(listed)?;
     let fits =
@@ -135,7 +136,7 @@ fn disk(device: &Device) -> Disk {
     let unfit = if device.ro {
         Some("is write-protected".to_owned())
     } else if device.size < SMALLEST_BYTES {
-        Some(format!("is too small: {} GB are needed", SMALLEST_BYTES / 1_000_000_000))
+        Some(format!("is too small: {} GB required", SMALLEST_BYTES / 1_000_000_000))
     } else {
         used.map(|point| format!("is in use: {point}"))
     };
@@ -149,7 +150,7 @@ fn disk(device: &Device) -> Disk {
     }
 }
 
-/// Where it is mounted, or what stands on it.
+/// Returns the mount point of the device, or the name of a device that is stacked on it.
 fn in_use(device: &Device) -> Option<String> {
     let own = device.mountpoints.iter().flatten().next().cloned();
     let layered =
@@ -157,44 +158,45 @@ fn in_use(device: &Device) -> Option<String> {
     own.or(layered).or_else(|| device.children.iter().find_map(in_use))
 }
 
-/// PURE: whether this may be installed on. `auto` is the only empty disk that fits.
+/// Returns the requested disk if it can be used for installation. `auto` selects the only usable empty disk.
 ///
 /// # Errors
-/// Why not, and what to do.
+/// If the disk is missing, unusable or ambiguous, is not empty and `erase` was not given, or if another disk
+/// already contains Elpis.
 pub fn choose<'a>(disks: &'a [Disk], choice: &Choice) -> Result<&'a Disk, String> {
     let chosen = if choice.disk == "auto" {
         let mut empty = disks.iter().filter(|disk| disk.unfit.is_none() && disk.holds.is_none());
         match (empty.next(), empty.next()) {
             (Some(only), None) => only,
-            (None, _) => return Err("there is no empty disk that is large enough: name one".to_owned()),
+            (None, _) => return Err("no empty disk is large enough: specify a disk".to_owned()),
             (Some(one), Some(other)) => {
-                return Err(format!("{} and {} are both empty: name one", one.name, other.name));
+                return Err(format!("{} and {} are both empty: specify one of them", one.name, other.name));
             }
         }
     } else {
         disks
             .iter()
             .find(|disk| disk.name == choice.disk)
-            .ok_or_else(|| format!("there is no disk {}", choice.disk))?
+            .ok_or_else(|| format!("disk {} not found", choice.disk))?
     };
     let name = &chosen.name;
     if let Some(why) = &chosen.unfit {
         return Err(format!("{name} {why}"));
     }
-    // Which of two a machine starts from is not told apart.
+    // With two installations, it would be ambiguous which one the machine boots.
     if let Some(other) = disks.iter().find(|disk| disk.elpis && disk.name != *name) {
-        return Err(format!("{} holds Elpis already: take it out, or install on that one", other.name));
+        return Err(format!("{} already contains Elpis: remove that disk, or install on it", other.name));
     }
     if let Some(what) = &chosen.holds
         && !choice.erase
     {
-        return Err(format!("{name} holds {what}: type `{name} erase` to lose that"));
+        return Err(format!("{name} contains {what}: type `{name} erase` to erase it"));
     }
     Ok(chosen)
 }
 
-/// PURE: where partition 2 of a hybrid ISO lies, `(offset, length)` in bytes, by its first sector: the one that UEFI
-/// starts from.
+/// Returns the `(offset, length)` in bytes of partition 2 of a hybrid ISO, the UEFI boot partition, given the
+/// first sector of the image.
 #[must_use]
 pub fn medium_boot_part(sector: &[u8]) -> Option<(u64, u64)> {
     const ENTRY: usize = 446 + 16;
@@ -206,8 +208,8 @@ pub fn medium_boot_part(sector: &[u8]) -> Option<(u64, u64)> {
     (start > 0 && sectors > 0).then(|| (u64::from(start) * SECTOR, u64::from(sectors) * SECTOR))
 }
 
-/// PURE: GRUB's first sector, to be written over the disk's own, whose partition table stays. `core`: sector at which
-/// GRUB's core begins.
+/// Returns the disk's first sector with GRUB's boot code, preserving the partition table. `core` is the
+/// sector at which the GRUB core image starts.
 #[must_use]
 pub fn boot_sector(grub: &[u8], disk: &[u8], core: u64) -> Option<Vec<u8>> {
     const CODE: usize = 440;
@@ -219,7 +221,8 @@ pub fn boot_sector(grub: &[u8], disk: &[u8], core: u64) -> Option<Vec<u8>> {
     Some(sector)
 }
 
-/// PURE: GRUB's core, told where its second sector lies; it must fit its part.
+/// Returns the GRUB core image, patched with the location of its second sector. Returns `None` if the image
+/// is truncated or does not fit its partition.
 #[must_use]
 pub fn boot_core(grub: &[u8], core: u64) -> Option<Vec<u8>> {
     const REST_AT: usize = 0x1f4;
@@ -231,10 +234,11 @@ pub fn boot_core(grub: &[u8], core: u64) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Size of GRUB's file of variables.
+/// Size of the GRUB environment block, in bytes.
 const GRUB_VARIABLES: usize = 1_024;
 
-/// PURE: GRUB's file of variables. Names and values are ours and short.
+/// Returns a GRUB environment block. The names and values come from this program and are short, so they
+/// always fit.
 #[must_use]
 pub fn grub_variables(pairs: &[(&str, &str)]) -> Vec<u8> {
     let mut text = "# GRUB Environment Block\n".to_owned();
@@ -289,7 +293,7 @@ mod tests {
     fn disks_are_told_apart() {
         let disks = listed();
         let names: Vec<&str> = disks.iter().map(|disk| disk.name.as_str()).collect();
-        assert_eq!(names, ["vda", "vdb", "vdc", "vdd"], "no medium, no loop, no CD");
+        assert_eq!(names, ["vda", "vdb", "vdc", "vdd"], "the boot medium, loop devices and CD drives are excluded");
         assert!(
             disks[0].line().contains("12 GB") && disks[0].line().ends_with("empty"),
             "{}",
@@ -303,9 +307,9 @@ mod tests {
             ("vdb erase", "chosen: vdb"),
             ("vdc erase", "in use: /mnt"),
             ("vdd", "too small: 11 GB"),
-            ("vde", "no disk vde"),
-            ("", "name of a disk"),
-            ("vda now", "name of a disk"),
+            ("vde", "disk vde not found"),
+            ("", "expected a disk name"),
+            ("vda now", "expected a disk name"),
         ] {
             assert!(why(&disks, line).contains(says), "{line}: {}", why(&disks, line));
         }
@@ -320,7 +324,7 @@ mod tests {
         disks[0].holds = Some("ext4".into());
         assert!(why(&disks, "auto").contains("no empty disk"));
         disks[1].elpis = true;
-        assert!(why(&disks, "vda erase").contains("vdb holds Elpis already"));
+        assert!(why(&disks, "vda erase").contains("vdb already contains Elpis"));
         assert_eq!(why(&disks, "vdb erase"), "chosen: vdb");
     }
 
@@ -331,7 +335,7 @@ mod tests {
             ("/dev/vda3".into(), "/dev/nvme0n1p3".into())
         );
         let fixed: u64 = LAYOUT.iter().filter_map(|part| part.mib).sum();
-        assert!(SMALLEST_BYTES > fixed * MIB + 4_000_000_000, "4 GB for a database");
+        assert!(SMALLEST_BYTES > fixed * MIB + 4_000_000_000, "4 GB must remain for the database");
         assert!(LAYOUT.iter().zip(1..).all(|(part, number)| part.number == number));
         assert_eq!(sgdisk_arguments().len(), 1 + 3 * LAYOUT.len());
     }
@@ -360,7 +364,7 @@ mod tests {
         sector[510..].copy_from_slice(&[0x55, 0xaa]);
         sector[462 + 4] = 0xef;
         sector[470..474].copy_from_slice(&100_u32.to_le_bytes());
-        assert_eq!(medium_boot_part(&sector), None, "no length");
+        assert_eq!(medium_boot_part(&sector), None, "the partition has no length");
         sector[474..478].copy_from_slice(&8_u32.to_le_bytes());
         assert_eq!(medium_boot_part(&sector), Some((51_200, 4_096)));
         assert_eq!(medium_boot_part(&sector[..300]), None);

@@ -1,27 +1,28 @@
-//! The state's encryption: who opens it, the recovery key, what was typed. PURE.
+//! Encryption of the state: unlock methods, recovery keys and passphrase validation. Performs no I/O.
 
 use serde::{Deserialize, Serialize};
 
-/// Who opens the disk at a start.
+/// How the disk is unlocked at boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Unlock {
-    /// The machine's TPM, by itself, as long as Secure Boot's keys and settings stay.
+    /// Automatically by the machine's TPM, as long as the Secure Boot keys and settings are unchanged.
     Tpm,
-    /// A person, at each start.
+    /// By a passphrase that is entered at every boot.
     Passphrase,
 }
 
-/// Letters of a recovery key, one for each value of four bits: those that lie in the same place on most keyboards.
+/// Alphabet of recovery keys, one letter per 4-bit value. These letters are in the same position on most
+/// keyboard layouts.
 const LETTERS: [char; 16] = ['c', 'b', 'd', 'e', 'f', 'g', 'h', 'i', 'j', 'k', 'l', 'n', 'r', 't', 'u', 'v'];
-/// Letters of a recovery key between two dashes.
+/// Number of letters between two dashes of a recovery key.
 const GROUP: usize = 4;
-/// Bytes of chance in a recovery key.
+/// Number of random bytes in a recovery key.
 pub const RECOVERY_BYTES: usize = 16;
-/// Shortest passphrase, in characters.
+/// Minimum passphrase length, in characters.
 const SHORTEST: usize = 12;
 
-/// A recovery key, as `cbde-fghi-…`: eight groups of four letters.
+/// Formats a recovery key as eight groups of four letters: `cbde-fghi-…`.
 #[must_use]
 pub fn recovery_key(random: &[u8; RECOVERY_BYTES]) -> String {
     let letters = random.iter().flat_map(|byte| [byte >> 4, byte & 15]);
@@ -32,8 +33,8 @@ fn grouped(letters: &[char]) -> String {
     letters.chunks(GROUP).map(|group| group.iter().collect::<String>()).collect::<Vec<_>>().join("-")
 }
 
-/// What a person may have meant: the passphrase as it was typed; where it can be one, the recovery key, however it was
-/// parted.
+/// Returns the keys to try for the user's input: the normalized recovery key if the input can be one,
+/// whatever its case and separators, and the input verbatim as a passphrase.
 #[must_use]
 pub fn meant(typed: &str) -> Vec<String> {
     let parts = |c: &char| !matches!(c, ' ' | '-' | '_' | '.');
@@ -46,31 +47,32 @@ pub fn meant(typed: &str) -> Vec<String> {
     keys
 }
 
-/// Whether that may be a disk's passphrase.
+/// Validates a disk passphrase.
 ///
 /// # Errors
-/// Why not, in words.
+/// If the passphrase is too short or contains anything other than printable ASCII.
 pub fn fits(passphrase: &str) -> Result<(), String> {
     if passphrase.chars().count() < SHORTEST {
-        return Err(format!("nothing was done: the passphrase has fewer than {SHORTEST} characters"));
+        return Err(format!("nothing was changed: the passphrase has fewer than {SHORTEST} characters"));
     }
-    // Keyboards and terminals differ: what cannot be typed again opens nothing.
+    // Keyboards and terminals differ, and a passphrase that cannot be retyped would lock the user out.
     if !passphrase.chars().all(|c| c == ' ' || c.is_ascii_graphic()) {
-        return Err("nothing was done: a passphrase has letters, digits and signs of ASCII alone".to_owned());
+        return Err("nothing was changed: a passphrase may contain only ASCII letters, digits, spaces and \
+         punctuation".to_owned());
     }
     Ok(())
 }
 
-/// The disk is not open.
+/// State of a disk that is still locked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Locked {
     pub by: Unlock,
-    /// Why the TPM did not open it, or the typed key.
+    /// Reason why the TPM or the entered key failed to unlock the disk.
     pub why: Option<String>,
 }
 
 impl Locked {
-    /// What to do, in one line of the screen.
+    /// Returns the screen headline with instructions for unlocking.
     #[must_use]
     pub fn headline(&self) -> &'static str {
         match self.by {
@@ -95,7 +97,7 @@ mod tests {
         }
         assert_eq!(meant(&key).len(), 1);
         for typed in ["", "correct horse", &key[1..], &key.replace('c', "a")] {
-            assert_eq!(meant(typed), [typed], "no recovery key");
+            assert_eq!(meant(typed), [typed], "not a recovery key");
         }
     }
 

@@ -1,4 +1,4 @@
-//! A node's name, made once and kept on the state disk.
+//! The node name, which is generated once and stored on the state disk.
 
 use elpis_node_api::durable::write_whole;
 use serde::{Deserialize, Serialize};
@@ -6,44 +6,45 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Version of the file.
+/// Version of the file format.
 const VERSION: u32 = 1;
-/// Short, and none like another over a telephone.
+/// Prefixes of generated names. They are short and easy to distinguish over the phone.
 const BIRDS: [&str; 32] = [
     "auk", "bittern", "condor", "crane", "curlew", "dunlin", "egret", "falcon", "finch", "gannet", "godwit",
     "grebe", "harrier", "heron", "ibis", "kestrel", "kite", "lapwing", "linnet", "martin", "merlin",
     "osprey", "petrel", "pipit", "plover", "raven", "shrike", "siskin", "teal", "tern", "wigeon", "wren",
 ];
 
-/// Why there is no name.
+/// Error reading or creating the identity file.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error("{0}: {1}; is the state disk mounted and writable?")]
     File(String, #[source] io::Error),
-    #[error("{0} is not this program's: {1}; remove it to get a new name")]
+    #[error("{0} is not a valid identity file: {1}; remove it to generate a new name")]
     Unreadable(String, String),
 }
 
-/// What makes this machine itself.
+/// Persistent identity of this machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     version: u32,
-    /// A bird and four digits: also the host's name.
+    /// Node name, also used as the hostname. A generated name consists of a bird and four digits.
     pub name: String,
 }
 
 impl Identity {
-    /// The one in the file; `None` where there is none that can be read.
+    /// Reads the identity file. Returns `None` if it is missing, unreadable or invalid.
     #[must_use]
     pub fn read(file: &Path) -> Option<Identity> {
         let held: Identity = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
         (held.version == VERSION && is_name(&held.name)).then_some(held)
     }
 
-    /// The one in the file; where there is none, `wanted` or a name from these random bytes is kept there.
+    /// Reads the identity file. If the file does not exist, creates it with `requested`, or else with a
+    /// random name.
     ///
     /// # Errors
-    /// The file cannot be read or written, or is of another kind.
+    /// If the file cannot be read or written, or is invalid.
     pub fn read_or_make(file: &Path, wanted: Option<&str>) -> Result<Identity, IdentityError> {
         let failed = |e| IdentityError::File(file.display().to_string(), e);
         match fs::read(file) {
@@ -75,13 +76,14 @@ impl Identity {
     }
 }
 
-/// PURE: a name from a random number.
+/// Generates a name from a random number.
 fn name(random: u32) -> String {
     let bird = BIRDS[random as usize % BIRDS.len()];
     format!("{bird}-{:04}", random / 32 % 10_000)
 }
 
-/// A host's name: letters, digits and dashes, not at the ends, at most 63.
+/// Returns whether `text` is a valid hostname: 1 to 63 lowercase letters, digits and hyphens, with no hyphen
+/// at either end.
 #[must_use]
 pub fn is_name(text: &str) -> bool {
     let plain = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';

@@ -1,16 +1,16 @@
-//! How far an installation or an update is. PURE.
+//! Progress of an installation, update or rollback. Performs no I/O.
 
 use serde::{Deserialize, Serialize};
 
-/// Version of the file.
+/// Version of the file format.
 const VERSION: u32 = 1;
-/// What is done.
+/// An operation that writes to a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Work {
     Install,
     Update,
-    /// Back to the version in the other slot.
+    /// Rollback to the version in the other slot.
     Previous,
 }
 
@@ -20,11 +20,11 @@ impl Work {
         match self {
             Work::Install => "Install",
             Work::Update => "Update",
-            Work::Previous => "Previous",
+            Work::Previous => "Rollback",
         }
     }
 
-    /// How many steps it has.
+    /// Returns the number of steps in the operation.
     #[must_use]
     pub fn steps(self) -> u32 {
         match self {
@@ -35,23 +35,23 @@ impl Work {
     }
 }
 
-/// Work on a disk that goes on, went well or failed.
+/// State of a running, finished or failed disk operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     version: u32,
     pub work: Work,
     /// Name of the disk.
     pub disk: String,
-    /// 0 before the first one.
+    /// Current step, or 0 before the first one.
     pub step: u32,
     what: String,
     percent: Option<u64>,
     done: bool,
     error: Option<String>,
-    /// Of an update: the version that the next start runs.
+    /// For an update, the version that runs after the next boot.
     #[serde(default)]
     pub to: Option<String>,
-    /// Which order of the node agent it follows.
+    /// ID of the node daemon's request that started the operation, if any.
     #[serde(default)]
     pub order: Option<i64>,
 }
@@ -79,7 +79,7 @@ impl Progress {
         self.percent = None;
     }
 
-    /// Whether that is news.
+    /// Sets the percentage of the current step and returns whether it changed.
     pub fn at(&mut self, percent: u64) -> bool {
         self.percent.replace(percent) != Some(percent)
     }
@@ -92,25 +92,25 @@ impl Progress {
         self.error = Some(why.to_owned());
     }
 
-    /// It goes on.
+    /// Returns whether the operation is still running.
     #[must_use]
     pub fn runs(&self) -> bool {
         !self.done && self.error.is_none()
     }
 
-    /// Why it failed.
+    /// Returns the error if the operation failed.
     #[must_use]
     pub fn error(&self) -> Option<&str> {
         self.error.as_deref()
     }
 
-    /// The disk is ready to be started from.
+    /// Returns whether the operation has finished and the disk is ready to boot.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.done
     }
 
-    /// For a person.
+    /// Formats the progress as one line for the user.
     #[must_use]
     pub fn line(&self) -> String {
         let disk = &self.disk;
@@ -120,10 +120,10 @@ impl Progress {
         if self.done {
             return match self.work {
                 Work::Install => {
-                    format!("on {disk} done: take the medium out and restart; memory's state is left")
+                    format!("on {disk} done: remove the medium and restart; in-memory state is not kept")
                 }
                 Work::Update | Work::Previous => {
-                    format!("on {disk} done: restart; if it does not work this version starts again")
+                    format!("on {disk} done: restart; if the boot fails, this version starts again")
                 }
             };
         }

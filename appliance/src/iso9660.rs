@@ -1,35 +1,36 @@
-//! Finds files in an ISO 9660 image without mounting it: whoever brings a medium or an image file could else feed the
-//! kernel a file system that was made to break it. Names are those of Rock Ridge, which `iso/medium` writes.
+//! Locates files in an ISO 9660 image without mounting it. Mounting would let anyone who supplies a medium or
+//! an image file attack the kernel with a crafted file system. File names are the Rock Ridge names, which
+//! `iso/medium` writes.
 
 use std::io::{Error, ErrorKind, Read, Result, Seek, SeekFrom};
 
 const SECTOR: u64 = 2_048;
-/// The volume's own description.
+/// Byte offset of the primary volume descriptor.
 const VOLUME_AT: u64 = 16 * SECTOR;
-/// Where it describes the top folder.
+/// Offset of the root directory record in the volume descriptor.
 const ROOT: usize = 156;
-/// Largest folder that is read; ours have a few files.
+/// Maximum size of a directory that is read, in bytes. Elpis images have only a few files per directory.
 const LARGEST_FOLDER: u64 = 1 << 20;
-/// Where a record's name begins.
+/// Offset of the file name in a directory record.
 const NAME: usize = 33;
 
-/// Where a file lies, in bytes.
+/// Location of a file in the image, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
     pub at: u64,
     pub bytes: u64,
 }
 
-/// The file of this path, as `live/root.img`.
+/// Locates the file at `path`, such as `live/root.img`.
 ///
 /// # Errors
-/// It is no such image, has no such file, or one in several pieces; or it cannot be read.
+/// If the image is not ISO 9660 or cannot be read, or if the file is missing or has several extents.
 pub fn find(image: &mut (impl Read + Seek), path: &str) -> Result<Extent> {
     let volume = read(image, Extent { at: VOLUME_AT, bytes: SECTOR })?;
     if volume.first() != Some(&1) || volume.get(1..6) != Some(b"CD001") {
-        return Err(Error::new(ErrorKind::InvalidData, "it is no ISO 9660 image"));
+        return Err(Error::new(ErrorKind::InvalidData, "not an ISO 9660 image"));
     }
-    let odd = || Error::new(ErrorKind::InvalidData, "the image's folders cannot be read");
+    let odd = || Error::new(ErrorKind::InvalidData, "cannot read the directories of the image");
     let mut found = extent(volume.get(ROOT..).ok_or_else(odd)?).ok_or_else(odd)?;
     let mut names = path.split('/').peekable();
     while let Some(name) = names.next() {
@@ -38,12 +39,12 @@ pub fn find(image: &mut (impl Read + Seek), path: &str) -> Result<Extent> {
         }
         let folder = read(image, found)?;
         let record = records(&folder).find(|record| name_of(record).as_deref() == Some(name.as_bytes()));
-        let record = record.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("it has no {path}")))?;
-        // A folder where one is looked for, and no file in several pieces.
+        let record = record.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("{path} not found")))?;
+        // Intermediate components must be directories, and multi-extent files are not supported.
         let (flags, wanted) =
             (record.get(25).copied().unwrap_or(0), if names.peek().is_some() { 2 } else { 0 });
         if flags & 0x82 != wanted {
-            return Err(Error::new(ErrorKind::InvalidData, format!("{path} is of another kind")));
+            return Err(Error::new(ErrorKind::InvalidData, format!("{path} has an unexpected file type")));
         }
         found = extent(record).ok_or_else(odd)?;
     }
@@ -57,7 +58,8 @@ fn read(image: &mut (impl Read + Seek), extent: Extent) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Of a folder: none crosses the end of a sector, and the rest of that is zero.
+/// Iterates over the records of a directory. Records never cross a sector boundary, and the rest of a sector
+/// is zero-filled.
 fn records(folder: &[u8]) -> impl Iterator<Item = &[u8]> {
     #[allow(clippy::cast_possible_truncation)] // 2,048
     folder.chunks(SECTOR as usize).flat_map(|sector| {
@@ -76,7 +78,7 @@ fn extent(record: &[u8]) -> Option<Extent> {
     Some(Extent { at: u64::from(number(2)?) * SECTOR, bytes: u64::from(number(10)?) })
 }
 
-/// By Rock Ridge: the pieces `NM` behind the short name.
+/// Returns the Rock Ridge name: the concatenated `NM` entries that follow the short name.
 fn name_of(record: &[u8]) -> Option<Vec<u8>> {
     let short = usize::from(*record.get(32)?);
     let mut rest = record.get(NAME + short + usize::from(short.is_multiple_of(2))..)?;

@@ -1,16 +1,16 @@
-//! What keys mean on the status screen. PURE.
+//! Key bindings and prompts of the status screen. Performs no I/O.
 
 use crate::answers::Join;
 use crate::choice::{Choice, choice_of};
 use crate::encryption::Unlock;
 use crate::screen::Foot;
 
-/// Longest line that is taken.
+/// Maximum length of an input line, in bytes.
 const LINE: usize = 160;
-const KEYS: &str = "a let in   j join   n network   i install   u update   v previous   d drain\n\
-    w password   l log   f reset   z time zone   r restart   p power off   b login";
+const KEYS: &str = "a add node   j join   n network   i install   u update   v rollback   d drain\nw password   l log   f \
+ reset   z time zone   r restart   p power off   b login";
 
-/// A key, as far as the screen knows it.
+/// A key that the status screen handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
     Char(char),
@@ -19,83 +19,83 @@ pub enum Key {
     Escape,
 }
 
-/// What the person in front of it is doing.
+/// The active prompt and the input entered so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Asks {
     #[default]
     Nothing,
-    /// Typing address and words of a cluster.
+    /// Entering the address and join code of a cluster.
     Join(String),
-    /// Typing the disk to install on.
+    /// Entering the disk to install on.
     Install(String),
-    /// Typing the passphrase of the disk that is named in the line, twice.
+    /// Entering the passphrase, twice, for the disk named in `line`.
     Passphrase { line: String, first: Option<String>, typed: String },
-    /// Typing what opens the disk.
+    /// Entering the passphrase or recovery key that unlocks the disk.
     Open(String),
-    /// Typing this machine's address.
+    /// Entering this machine's network settings.
     Network(String),
-    /// Typing its time zone.
+    /// Entering this machine's time zone.
     Zone(String),
-    /// Typing the machine's name, to lose what it holds.
+    /// Entering the machine name to confirm a factory reset.
     Reset(String),
-    /// Typing the code of an emergency login.
+    /// Entering an emergency login code.
     Login(String),
-    /// Typing the names of nodes that are lost for good.
+    /// Entering the names of permanently lost nodes.
     GiveUp(String),
-    /// The key again confirms it.
+    /// Waiting for the same key again as confirmation.
     Confirm(char),
 }
 
-/// What is to be done.
+/// An action that a key press triggers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deed {
-    /// Words for a newcomer.
+    /// Show a join code for a new node.
     LetIn,
-    /// To the cluster of this line; see [`join_of`].
+    /// Join the cluster given in this line; see [`parse_join`].
     Join(String),
-    /// Says which disks there are.
+    /// List the available disks.
     Disks,
-    /// On the disk of this line; see [`choice_of`].
+    /// Install on the disk given in `line`; see [`parse_install_target`].
     Install {
         line: String,
         passphrase: Option<String>,
     },
-    /// The passphrase was not typed twice.
+    /// Report that the two passphrase entries differ.
     Differs,
-    /// Opens the disk with what was typed.
+    /// Unlock the disk with this passphrase or recovery key.
     Open(String),
-    /// Shows the disk's recovery key, once.
+    /// Show the disk's recovery key, once.
     RecoveryKey,
-    /// To the version of the medium in the drive.
+    /// Update to the version on the inserted medium.
     Update,
-    /// To the version that ran before this one.
+    /// Roll back to the previous version.
     Previous,
-    /// The address of this line, or `dhcp`.
+    /// Apply the network settings in this line, or `dhcp`.
     Network(String),
-    /// The time zone of this line.
+    /// Set this time zone.
     Zone(String),
-    /// No work for this node any more, or again.
+    /// Drain this node, or undrain it if it is already drained.
     Drain,
-    /// Everything that the machine holds is lost, when the line is its name.
+    /// Erase all data on the machine, if the input matches the machine name.
     Reset(String),
-    /// A new password for the administrator, who lost it.
+    /// Reset a lost administrator password.
     Password,
-    /// A shell here, for whoever typed this code.
+    /// Open a local shell if this emergency login code is valid.
     Login(String),
-    /// Says what going on without lost nodes would cost.
+    /// Show the consequences of continuing without the lost nodes.
     Costs,
-    /// Goes on without these.
+    /// Continue without the named nodes.
     GiveUp(String),
-    /// What went wrong lately.
+    /// Show recent errors and warnings.
     Log,
     Restart,
     PowerOff,
-    /// What the last order said is read.
+    /// Clear the output of the last action.
     Clear,
 }
 
 impl Asks {
-    /// The next state, and what the key orders.
+    /// Handles a key press. Returns the next prompt and the action to execute, if any.
     #[must_use]
     pub fn press(self, key: Key) -> (Asks, Option<Deed>) {
         match (self, key) {
@@ -156,14 +156,14 @@ impl Asks {
         }
     }
 
-    /// The lowest lines of the screen; `said`: what the last order gave.
+    /// Returns the footer of the screen. `output` is the output of the last action.
     #[must_use]
     pub fn foot(&self, said: &[String]) -> Foot {
         match self {
             Asks::Nothing => Foot { text: said.to_vec(), keys: KEYS.to_owned() },
             Asks::Join(typed) => Foot {
                 text: vec![
-                    "Address and six words, as `let in` (a) shows them on a member:".to_owned(),
+                    "Address and six-word join code, as shown by `add node` (a) on a member:".to_owned(),
                     format!("> {typed}_"),
                 ],
                 keys: "Enter join   Esc back".to_owned(),
@@ -171,8 +171,8 @@ impl Asks {
             Asks::Install(typed) => {
                 let mut text = said.to_vec();
                 text.push(
-                    "Name of the disk to install on; behind it `erase` to lose what it holds, `encrypt` to encrypt it \
-                     for this machine's TPM, or `passphrase` for one to be typed at each start:"
+                    "Disk to install on. Add `erase` to erase its contents, and `encrypt` to encrypt \
+                     it with this machine's TPM or `passphrase` to require a passphrase at every boot:"
                         .to_owned(),
                 );
                 text.push(format!("> {typed}_"));
@@ -181,24 +181,25 @@ impl Asks {
             Asks::Passphrase { first, typed, .. } => Foot {
                 text: vec![
                     match first {
-                        None => "Passphrase of the disk, 12 characters or more; who loses it loses the disk:",
-                        Some(_) => "The same passphrase again:",
+                        None => "Disk passphrase, 12 characters or more. If it is lost, so is the data:",
+                        Some(_) => "Repeat the passphrase:",
                     }
                     .to_owned(),
                     format!("> {}_", hidden(typed)),
                 ],
-                keys: "Enter go on   Esc back".to_owned(),
+                keys: "Enter continue   Esc back".to_owned(),
             },
             Asks::Open(typed) => Foot {
                 text: vec![
-                    "Passphrase or recovery key of the disk:".to_owned(),
+                    "Disk passphrase or recovery key:".to_owned(),
                     format!("> {}_", hidden(typed)),
                 ],
-                keys: "Enter open   Esc back".to_owned(),
+                keys: "Enter unlock   Esc back".to_owned(),
             },
             Asks::Network(typed) => Foot {
                 text: vec![
-                    "Address and bits of the network, gateway, name server, as 10.0.0.1/24 10.0.0.254 10.0.0.53; or dhcp:"
+                    "IP address with prefix length, gateway and DNS server, such as 10.0.0.1/24 \
+                     10.0.0.254 10.0.0.53; or dhcp:"
                         .to_owned(),
                     format!("> {typed}_"),
                 ],
@@ -206,26 +207,28 @@ impl Asks {
             },
             Asks::Zone(typed) => Foot {
                 text: vec![
-                    "Time zone of this machine's agents, as Europe/Berlin; or UTC:".to_owned(),
+                    "Time zone of this machine's agents, such as Europe/Berlin or UTC:".to_owned(),
                     format!("> {typed}_"),
                 ],
                 keys: "Enter set   Esc back".to_owned(),
             },
             Asks::Reset(typed) => Foot {
                 text: vec![
-                    "Everything that this machine holds is lost, but its name and address. Type its name:".to_owned(),
+                    "This erases all data on this machine except its name and IP address. Type the \
+                     machine name to confirm:".to_owned(),
                     format!("> {typed}_"),
                 ],
-                keys: "Enter lose it   Esc back".to_owned(),
+                keys: "Enter erase   Esc back".to_owned(),
             },
             Asks::GiveUp(typed) => {
                 let mut text = said.to_vec();
                 text.push(format!("> {typed}_"));
-                Foot { text, keys: "Enter go on without them   Esc back".to_owned() }
+                Foot { text, keys: "Enter continue without them   Esc back".to_owned() }
             }
             Asks::Login(typed) => Foot {
                 text: vec![
-                    "A shell as root, for a quarter of an hour. The code that the console gave for this machine:"
+                    "This opens a root shell for 15 minutes. Enter the code that the console generated \
+                     for this machine:"
                         .to_owned(),
                     format!("> {}_", hidden(typed)),
                 ],
@@ -233,15 +236,16 @@ impl Asks {
             },
             Asks::Confirm(key) => Foot {
                 text: match key {
-                    'd' => Some("All work of this node goes to the others, the database's primary too; where it has none already, it takes work again."),
-                    'v' => Some("The version that ran before this one is started by the next restart. What is stored stays."),
-                    'k' => Some("The disk's recovery key is shown this once: have something to write it down."),
-                    'w' => Some("The administrator gets a new password, and all who are signed in as admin are signed out."),
+                    'd' => Some("This moves all work to the other nodes, including the primary database. If this \
+                     node is already drained, it resumes work."),
+                    'v' => Some("The previous version will start at the next restart. Stored data is not affected."),
+                    'k' => Some("The disk's recovery key is shown only once. Be ready to write it down."),
+                    'w' => Some("This resets the administrator's password and signs out all sessions of admin."),
                     _ => None,
                 }
                 .map(str::to_owned)
                 .into_iter()
-                .chain([format!("Really? {key} again does it, any other key goes back.")])
+                .chain([format!("Press {key} again to confirm, or any other key to cancel.")])
                 .collect(),
                 keys: String::new(),
             },
@@ -249,12 +253,12 @@ impl Asks {
     }
 }
 
-/// Nobody reads it over a shoulder; who types a recovery key sees its groups.
+/// Masks secret input. Separators stay visible, so that the groups of a recovery key can be counted.
 fn hidden(typed: &str) -> String {
     typed.chars().map(|c| if matches!(c, '-' | ' ') { c } else { '*' }).collect()
 }
 
-/// The line after one more key.
+/// Applies a key press to an input line.
 fn edit(mut line: String, key: Key) -> String {
     match key {
         Key::Char(c) if line.len() < LINE && !c.is_control() => line.push(c),
@@ -264,10 +268,11 @@ fn edit(mut line: String, key: Key) -> String {
     line
 }
 
-/// PURE: `ADDRESS/BITS [GATEWAY [NAME SERVERS]]` or `dhcp`, as options of [`crate::answers::Answers`].
+/// Parses `ADDRESS/PREFIX [GATEWAY [DNS SERVERS]]` or `dhcp` into options of
+/// [`crate::boot_config::BootConfig`].
 ///
 /// # Errors
-/// What is wrong, in words.
+/// If the number of fields is wrong or a value is invalid.
 pub fn network_of(line: &str) -> Result<String, String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let options = match words[..] {
@@ -278,7 +283,8 @@ pub fn network_of(line: &str) -> Result<String, String> {
             format!("elpis.address={address} elpis.gateway={gateway} elpis.dns={dns}")
         }
         _ => {
-            let text = "an address is needed, as 10.0.0.1/24, gateway and name server behind it, or dhcp";
+            let text = "expected an IP address such as 10.0.0.1/24, optionally followed by gateway and DNS \
+             server, or dhcp";
             return Err(text.to_owned());
         }
     };
@@ -288,15 +294,16 @@ pub fn network_of(line: &str) -> Result<String, String> {
     }
 }
 
-/// `ADDRESS WORDS…`, and the node's own name behind them where it has agents to lose.
+/// Parses `ADDRESS WORDS…`. The node's own name may follow, to confirm that its agents will be lost.
 ///
 /// # Errors
-/// What is missing, in words.
+/// If the line does not contain an address and six words.
 pub fn join_of(line: &str) -> Result<(Join, Option<String>), String> {
     let parts: Vec<&str> = line.split_whitespace().collect();
     let (Some((address, words)), 7..=8) = (parts.split_first(), parts.len()) else {
         return Err(format!(
-            "an address and six words are needed, separated by spaces; {} words came",
+            "expected an address and the six words of the join code, separated by spaces, but got {} \
+             words",
             parts.len().saturating_sub(1)
         ));
     };
@@ -372,7 +379,7 @@ mod tests {
         ] {
             assert_eq!(typed(keys).1, deeds, "{keys:?}");
         }
-        assert!(KEYS.lines().all(|line| line.len() <= 78), "they do not fit");
+        assert!(KEYS.lines().all(|line| line.len() <= 78), "the key help must fit the screen width");
         let (asks, _) = typed(&format!("j{}", "x".repeat(1_000)));
         assert_eq!(asks, Asks::Join("x".repeat(LINE)));
     }

@@ -1,6 +1,7 @@
-//! The machine that Elpis owns: what it is called, what it was told, its disks, and what its screen says.
+//! Logic of the Elpis appliance: its name, boot configuration, disks and status screen.
 //!
-//! Nothing here asks a node or changes the system: the binary does, with what this crate decides.
+//! This crate neither queries a node nor changes the system. It makes the decisions, and the binary executes
+//! them.
 
 pub mod answers;
 pub mod audit;

@@ -1,57 +1,57 @@
-//! What a medium says of itself: version and files, signed. PURE.
+//! The signed manifest of an image, which lists its version and files. Performs no I/O.
 
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use std::collections::BTreeMap;
 
-/// First line of the list: what it is, and its version.
+/// First line of the manifest: the format name and version.
 const HEAD: &str = "elpis-medium 1";
-/// Longest list that is read.
+/// Maximum size of a manifest, in bytes.
 pub const LONGEST: u64 = 65_536;
 
-/// Why a medium is not taken.
+/// Reason for rejecting an image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MediumError {
-    #[error("the image is not signed by who made this machine's: it is not taken")]
+    #[error("the image was rejected: it is not signed by the publisher of this machine's image")]
     Signature,
-    #[error("the image's list of files cannot be read: {0}")]
+    #[error("cannot read the image manifest: {0}")]
     Unreadable(String),
 }
 
-/// A file as it has to be.
+/// Expected hash and size of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// SHA-256, hex.
+    /// SHA-256, in hex.
     pub hash: String,
     pub bytes: u64,
 }
 
-/// A list whose signature was right.
+/// A manifest with a verified signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     pub version: String,
-    /// Version of the protocol between nodes that its program speaks.
+    /// Version of the inter-node protocol that the image uses.
     pub speaks: u16,
     files: BTreeMap<String, Wanted>,
 }
 
 impl Manifest {
-    /// Reads `live/manifest` and `live/manifest.sig`; `key`: the 32 bytes of an Ed25519 key.
+    /// Verifies and parses `live/manifest` with `live/manifest.sig`. `key` is a 32-byte Ed25519 public key.
     ///
     /// # Errors
-    /// The signature is another one's, or the list is of another kind.
+    /// If the signature is invalid, or the manifest is malformed or has an unsupported format.
     pub fn read(text: &[u8], signature: &[u8], key: &[u8]) -> Result<Manifest, MediumError> {
         UnparsedPublicKey::new(&ED25519, key).verify(text, signature).map_err(|_| MediumError::Signature)?;
         let strange = |what: &str| MediumError::Unreadable(what.chars().take(80).collect());
-        let text = std::str::from_utf8(text).map_err(|_| strange("it is no text"))?;
+        let text = std::str::from_utf8(text).map_err(|_| strange("not UTF-8 text"))?;
         let mut lines = text.lines();
         if lines.next() != Some(HEAD) {
-            return Err(strange("it is of another version: update in smaller steps"));
+            return Err(strange("unsupported format: update to an intermediate version first"));
         }
         let version = lines.next().and_then(|line| line.strip_prefix("version ")).filter(|v| is_version(v));
-        let version = version.ok_or_else(|| strange("it names no version"))?.to_owned();
+        let version = version.ok_or_else(|| strange("the version is missing"))?.to_owned();
         let speaks = lines.next().and_then(|line| line.strip_prefix("speaks "));
         let speaks = speaks.and_then(|number| number.parse().ok());
-        let speaks = speaks.ok_or_else(|| strange("it does not say what it speaks to other nodes"))?;
+        let speaks = speaks.ok_or_else(|| strange("the protocol version is missing"))?;
         let mut files = BTreeMap::new();
         for line in lines {
             let words: Vec<&str> = line.split(' ').collect();
@@ -62,21 +62,21 @@ impl Manifest {
         Ok(Manifest { version, speaks, files })
     }
 
-    /// All files, by name.
+    /// Returns all files, ordered by name.
     pub fn files(&self) -> impl Iterator<Item = (&str, &Wanted)> {
         self.files.iter().map(|(name, wanted)| (name.as_str(), wanted))
     }
 
-    /// How a file has to be.
+    /// Returns the expected hash and size of a file.
     ///
     /// # Errors
-    /// The list does not name it.
+    /// If the manifest does not list the file.
     pub fn wanted(&self, name: &str) -> Result<&Wanted, MediumError> {
-        self.files.get(name).ok_or_else(|| MediumError::Unreadable(format!("it does not name {name}")))
+        self.files.get(name).ok_or_else(|| MediumError::Unreadable(format!("{name} is not listed")))
     }
 }
 
-/// Numbers and what follows them: also part of file names.
+/// Returns whether `text` is a valid version: it starts with a digit and is safe to use in file names.
 fn is_version(text: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '~');
     !text.is_empty()

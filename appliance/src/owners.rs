@@ -1,29 +1,31 @@
-//! What of a machine's state belongs to whom: each service has its own user and may reach its own files. PURE.
+//! Ownership and permissions of the machine's state. Each service runs as its own user and can access only
+//! its own files. Performs no I/O.
 //!
-//! Who sees what at all stands in the units: all but the node agent find a `/var/lib/elpis` with their own places in it
-//! and nothing else. The owners here hold where a unit would not.
+//! The systemd units control visibility: every service except the node daemon sees a `/var/lib/elpis` that
+//! contains only its own directories. The permissions here are a second line of defense.
 
-/// A folder below the state's.
+/// Required ownership and permissions of a directory in the state directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Below the state's folder; empty = that itself.
+    /// Path relative to the state directory; empty for the state directory itself.
     pub path: &'static str,
     pub user: &'static str,
     pub group: &'static str,
-    /// Its rights; with set-group-id what is made in it gets its group.
+    /// Permission bits. With setgid, new files inherit the directory's group.
     pub mode: u32,
-    /// Rights of the files in it and below, which then all belong to the same; `None` = what is in it stays.
+    /// Permission bits of all files in and below the directory, which then also get the directory's owner and
+    /// group. `None` leaves the contents unchanged.
     pub files: Option<u32>,
 }
 
-/// Older ones first.
+/// All managed directories, parents before their children.
 pub const PLACES: [Place; 15] = [
     own("", "elpis", "elpis-node"),
-    // node.sock: all servers.
+    // node.sock: accessible to all services.
     Place { path: "run", user: "elpis", group: "elpis-servers", mode: 0o2750, files: None },
-    // db.sock: whose server has an account at the database.
+    // db.sock: accessible to the services that have a database account.
     Place { path: "run/gate", user: "elpis-db-gate", group: "elpis-database", mode: 0o2750, files: None },
-    // Where other servers deliver what they find out, and the way from here to the judges of other nodes.
+    // Sockets on which other services submit readings, and the relay to the data servers of other nodes.
     Place { path: "run/judge", user: "elpis-data-server", group: "elpis-servers", mode: 0o2750, files: None },
     Place {
         path: "run/relay",
@@ -33,16 +35,17 @@ pub const PLACES: [Place; 15] = [
         files: None,
     },
     own("database", "elpis", "elpis-node"),
-    // Sockets of both sides; neither removes the other's, but the node agent, whose folder it is.
+    // Sockets of both sides. The sticky bit stops either from removing the other's, except for the node
+    // daemon, which owns the directory.
     Place { path: "database/gate", user: "elpis", group: "elpis-db-gate", mode: 0o3770, files: None },
-    // The same of the history database, on a disk of its own if one is mounted there.
+    // The same for the history database, which has its own disk if one is mounted there.
     own("database/history", "elpis", "elpis-node"),
     Place { path: "database/history/gate", user: "elpis", group: "elpis-db-gate", mode: 0o3770, files: None },
-    // Images for updates.
+    // Update images.
     own("update", "elpis", "elpis-node"),
     own("console", "elpis-console", "elpis-console"),
     own("log-forwarder", "elpis-log-forwarder", "elpis-log-forwarder"),
-    // What the operator gave: the console writes it, the Tentacle server reads it.
+    // The operator's custom certificate: the console writes it and the Tentacle server reads it.
     Place {
         path: "certificate",
         user: "elpis-console",
@@ -51,7 +54,8 @@ pub const PLACES: [Place; 15] = [
         files: Some(0o640),
     },
     own("tentacle", "elpis-tentacle-server", "elpis-tentacle-server"),
-    // The group is the one that all files had before: a machine that falls back to such a version goes on.
+    // The group is the one that all files had in earlier versions, so that the spool still works after a
+    // fallback to such a version.
     Place { path: "spool", user: "elpis-tentacle-server", group: "elpis", mode: 0o2770, files: Some(0o660) },
 ];
 
@@ -59,7 +63,7 @@ const fn own(path: &'static str, user: &'static str, group: &'static str) -> Pla
     Place { path, user, group, mode: 0o700, files: None }
 }
 
-/// Keys, passwords and tokens: file, and whose alone it is.
+/// Keys, passwords and tokens: the file, and the only user who may access it.
 pub const SECRETS: [(&str, &str); 7] = [
     ("node.key", "elpis"),
     ("cluster.key", "elpis"),
@@ -70,8 +74,9 @@ pub const SECRETS: [(&str, &str); 7] = [
     ("console/admin.password", "elpis-console"),
 ];
 
-/// What earlier versions had in the state's folder, the folder that it belongs to now, and whether it stays for a version
-/// that is fallen back to. Keys come before their certificates: one without the other is made anew.
+/// Files that earlier versions stored directly in the state directory: the name, the new directory, and
+/// whether the original is kept in case of a fallback. Keys come before their certificates, because either
+/// one is regenerated if the other is missing.
 pub const MOVED: [(&str, &str, bool); 6] = [
     ("tentacle.key", "tentacle", true),
     ("tentacle.crt", "tentacle", true),
@@ -81,7 +86,7 @@ pub const MOVED: [(&str, &str, bool); 6] = [
     ("admin.password", "console", false),
 ];
 
-/// Whose folder that is.
+/// Returns the entry for the directory at `path`.
 #[must_use]
 pub fn place(path: &str) -> Option<&'static Place> {
     PLACES.iter().find(|place| place.path == path)

@@ -1,4 +1,4 @@
-//! The status screen, 80 by 24: on the machine's own screen and on its serial port.
+//! Renders the 80x24 status screen, for the local display and the serial port.
 
 use crate::view::{Facts, Level, headline, lines};
 use elpis_cluster::agent::Status;
@@ -8,24 +8,24 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::Paragraph;
 
-/// Size of the screen: a serial port does not tell its own.
+/// Size of the screen. It is fixed because a serial port does not report its size.
 pub const SIZE: Rect = Rect { x: 0, y: 0, width: 80, height: 24 };
 
-/// Most lines that one text gets.
+/// Maximum number of lines to which one text is wrapped.
 const LINES: usize = 3;
-/// Most lines between the state and the keys.
+/// Maximum number of lines between the status and the key help.
 const FOOT: usize = 14;
 
-/// What the lowest lines ask or offer.
+/// The bottom lines of the screen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Foot {
-    /// Words for the person in front of it: a question, or what an order gave.
+    /// Text for the user: a prompt, or the output of an action.
     pub text: Vec<String>,
-    /// Keys, in lines.
+    /// Key help, on one or more lines.
     pub keys: String,
 }
 
-/// Draws all of it.
+/// Draws the whole screen.
 pub fn draw(frame: &mut Frame<'_>, facts: &Facts, status: Option<&Status>, foot: &Foot) {
     let width = usize::from(SIZE.width);
     let (level, text) = headline(facts, status);
@@ -59,7 +59,7 @@ pub fn draw(frame: &mut Frame<'_>, facts: &Facts, status: Option<&Status>, foot:
         }
     }
     let mut text: Vec<String> = foot.text.iter().flat_map(|line| wrap(line, width - 3)).collect();
-    // The newest stand last.
+    // Keep the end, where the newest lines are.
     text.drain(..text.len().saturating_sub(FOOT));
     let below = text.len() + 1 + foot.keys.lines().count().max(1);
     let room = usize::from(SIZE.height).saturating_sub(below);
@@ -71,9 +71,9 @@ pub fn draw(frame: &mut Frame<'_>, facts: &Facts, status: Option<&Status>, foot:
     frame.render_widget(Paragraph::new(shown), SIZE);
 }
 
-/// In lines of this width, a few at most, broken between words where there are some.
+/// Wraps text to at most [`MAX_WRAPPED_LINES`] lines of the given width, breaking at spaces where possible.
 fn wrap(text: &str, width: usize) -> Vec<String> {
-    // What others named may hold control characters: a terminal obeys them.
+    // Names from external sources may contain control characters, which the terminal would interpret.
     let mut rest: Vec<char> = text.chars().map(|c| if c.is_control() { '?' } else { c }).collect();
     let mut lines = Vec::new();
     while rest.len() > width && lines.len() + 1 < LINES {
@@ -112,7 +112,7 @@ mod tests {
     fn long_texts_are_broken_between_words() {
         assert_eq!(wrap("one two three", 7), ["one two", "three"]);
         assert_eq!(wrap("", 7), [""]);
-        assert_eq!(wrap("abcdefghij klm", 4), ["abcd", "efgh", "ij k"], "the rest of too long a text goes");
+        assert_eq!(wrap("abcdefghij klm", 4), ["abcd", "efgh", "ij k"], "overlong text is truncated");
         assert_eq!(wrap("a\u{1b}b", 7), ["a?b"]);
     }
 

@@ -1,14 +1,15 @@
-//! Two roots on a disk: which one runs, which one an update writes, and what follows from how the last start went. PURE.
+//! A/B root slots: which slot is running, which one an update writes, and how the outcome of a boot changes
+//! the boot loader configuration. Performs no I/O.
 //!
-//! UEFI: systemd-boot takes the newest `elpis_VERSION[+LEFT[-TRIED]].efi` and counts its tries in the name; without a
-//! number it is known to work. One with no tries left comes last: so stands a version that works, and that a person has
-//! put behind an older one; nobody has tried it then. BIOS: `iso/disk.cfg` does the same with the variables `good`, `try`
-//! and `left`.
+//! UEFI: systemd-boot picks the newest `elpis_VERSION[+LEFT[-TRIED]].efi` and counts boot attempts in the
+//! file name. An entry without a counter is known to be good. An entry with no attempts left sorts last, and
+//! a rollback uses this to demote a good version below an older one; such an entry has no attempts recorded.
+//! BIOS: `iso/disk.cfg` does the same with the variables `good`, `try` and `left`.
 
 use elpis_cluster::update::is_newer;
 use std::collections::BTreeMap;
 
-/// Starts that a new version gets.
+/// Number of boot attempts that a new version gets.
 pub const TRIES: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +19,7 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// The one on this partition: `/dev/vda3`.
+    /// Returns the slot on the given partition, such as `/dev/vda3`.
     #[must_use]
     pub fn of_device(device: &str) -> Option<Slot> {
         match device.chars().last()? {
@@ -36,7 +37,7 @@ impl Slot {
         }
     }
 
-    /// Number of its partition.
+    /// Returns the partition number.
     #[must_use]
     pub fn number(self) -> u32 {
         match self {
@@ -45,7 +46,7 @@ impl Slot {
         }
     }
 
-    /// As boot loaders name it.
+    /// Returns the letter that the boot loaders use for the slot.
     #[must_use]
     pub fn letter(self) -> &'static str {
         match self {
@@ -55,19 +56,19 @@ impl Slot {
     }
 }
 
-/// File of a version for UEFI: on trial, or known to work.
+/// Returns the UEFI entry file name for a version that is on trial or known to be good.
 #[must_use]
 pub fn entry_name(version: &str, on_trial: bool) -> String {
     if on_trial { format!("elpis_{version}+{TRIES}.efi") } else { format!("elpis_{version}.efi") }
 }
 
-/// What a file's name says of its version.
+/// State of a version, as encoded in its entry file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Works,
-    /// It works, and comes after the other one.
+    /// Known to be good, but ordered after the other version.
     Behind,
-    /// So many tries are left.
+    /// On trial, with this many boot attempts left.
     OnTrial(u32),
 }
 
@@ -76,36 +77,39 @@ fn entry(name: &str) -> Option<(&str, Standing)> {
     let Some((version, count)) = stem.split_once('+') else { return Some((stem, Standing::Works)) };
     let (left, tried) = count.split_once('-').unwrap_or((count, "0"));
     let (left, tried): (u32, u32) = (left.parse().ok()?, tried.parse().ok()?);
-    // A trial ends after all of its tries; what is started in the place of another one is counted, too.
+    // A trial only ends once all attempts are used. A demoted entry that is booted as a fallback also has its
+    // attempts counted.
     let standing = if left == 0 && tried < TRIES { Standing::Behind } else { Standing::OnTrial(left) };
     Some((version, standing))
 }
 
-/// What is to be done with the files for UEFI.
+/// A change to the UEFI entry files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
     Rename { from: String, to: String },
     Remove(String),
 }
 
-/// What a start means for the boot loaders.
+/// Boot loader changes that follow from a successful boot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     pub acts: Vec<Act>,
-    /// GRUB's variables from now on; `None` = as they are.
+    /// New GRUB variables, or `None` to leave them unchanged.
     pub grub: Option<BTreeMap<String, String>>,
-    /// A version, or the other slot, that did not work: this one was started in its place.
+    /// The version that failed, so that this one was booted instead. A generic description if only the slot
+    /// is known.
     pub fell_back: Option<String>,
 }
 
-/// Whether the version that runs is on trial: when it does not work, the machine has to start again.
+/// Returns whether the running version is on trial, in which case the machine must reboot if it does not
+/// become healthy.
 #[must_use]
 pub fn on_trial(entries: &[String], grub: &BTreeMap<String, String>, version: &str, slot: Slot) -> bool {
     let counted = |name: &String| matches!(entry(name), Some((of, Standing::OnTrial(_))) if of == version);
     entries.iter().any(counted) || grub.get("try").is_some_and(|tried| tried == slot.letter())
 }
 
-/// The version that runs in this slot works: what follows.
+/// Returns the changes that mark the version running in this slot as good.
 #[must_use]
 pub fn works(entries: &[String], grub: &BTreeMap<String, String>, version: &str, slot: Slot) -> Verdict {
     let mut verdict = Verdict::default();
@@ -123,7 +127,7 @@ pub fn works(entries: &[String], grub: &BTreeMap<String, String>, version: &str,
     }
     let tried = grub.get("try").map(String::as_str).filter(|tried| !tried.is_empty());
     let over = tried == Some(slot.letter()) || grub.get("left").is_some_and(|left| left == "0");
-    // By UEFI another version fell: GRUB must not try it, either.
+    // If another version failed under UEFI, GRUB must not try it either.
     if tried.is_some() && (over || verdict.fell_back.is_some()) {
         if tried != Some(slot.letter()) && verdict.fell_back.is_none() {
             let failed =
@@ -138,37 +142,40 @@ pub fn works(entries: &[String], grub: &BTreeMap<String, String>, version: &str,
     verdict
 }
 
-/// The way to the version in the other slot.
+/// Boot loader changes that switch to the version in the other slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Turn {
-    /// What starts next.
+    /// The version that boots next.
     pub version: String,
-    /// Its file for UEFI, before the acts.
+    /// UEFI entry file of that version, before the changes are applied.
     pub file: String,
-    /// First of all: a start by BIOS goes by these.
+    /// New GRUB variables, which control a BIOS boot. They must be written first.
     pub grub: BTreeMap<String, String>,
-    /// In this order: whenever the power fails, one that works is started.
+    /// Changes to apply in this order, so that a good version boots whenever the power fails.
     pub acts: Vec<Act>,
 }
 
-/// A person wants the version that ran before `version`, which runs in this slot. It is on trial like a new one.
+/// Plans a rollback from `version`, which runs in this slot, to the previous version. The previous version is
+/// put on trial like a new one.
 ///
 /// # Errors
-/// There is none that has worked; in words.
+/// If the running version is not marked as good, the disk has no other version, or the other version is
+/// already scheduled to boot.
 pub fn turn_to_other(entries: &[String], version: &str, slot: Slot) -> Result<Turn, String> {
     let own = entry_name(version, false);
     if !entries.contains(&own) {
         return Err(format!(
-            "version {version} has not shown yet that it works, or another one is to be started: restart first (r)"
+            "version {version} is not confirmed as working yet, or another version is scheduled to \
+             start: restart first (r)"
         ));
     }
     let mut others =
         entries.iter().filter_map(|name| Some((name, entry(name)?))).filter(|(_, (of, _))| *of != version);
     let Some((file, (of, standing))) = others.next() else {
-        return Err("there is no other version on this disk: an update brings one (u)".to_owned());
+        return Err("there is no other version on this disk: an update (u) installs one".to_owned());
     };
     if let Standing::OnTrial(_) = standing {
-        return Err(format!("version {of} is to be started already: restart (r)"));
+        return Err(format!("version {of} is already scheduled to start: restart (r)"));
     }
     let mut acts = Vec::new();
     if is_newer(version, of) {
@@ -179,7 +186,7 @@ pub fn turn_to_other(entries: &[String], version: &str, slot: Slot) -> Result<Tu
     Ok(Turn { version: of.to_owned(), file: file.clone(), grub, acts })
 }
 
-/// GRUB's variables: this slot is known to work, another one is tried before it.
+/// Returns the GRUB variables that mark `good` as the known good slot and `tried` as the slot to try first.
 #[must_use]
 pub fn grub_of(good: Slot, tried: Option<Slot>) -> BTreeMap<String, String> {
     let mut variables = BTreeMap::from([("good".to_owned(), good.letter().to_owned())]);
@@ -190,7 +197,7 @@ pub fn grub_of(good: Slot, tried: Option<Slot>) -> BTreeMap<String, String> {
     variables
 }
 
-/// Reads GRUB's file of variables.
+/// Parses a GRUB environment block.
 #[must_use]
 pub fn read_grub(text: &str) -> BTreeMap<String, String> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -228,7 +235,7 @@ mod tests {
         let verdict = works(&entries, &grub("good=a try=b left=3"), "0.1.0", Slot::A);
         assert_eq!(verdict.fell_back.as_deref(), Some("0.2.0"));
         assert_eq!(verdict.acts, [Act::Remove("elpis_0.2.0+0-3.efi".into())]);
-        assert_eq!(verdict.grub, Some(grub("good=a")), "nor by BIOS");
+        assert_eq!(verdict.grub, Some(grub("good=a")), "GRUB must not retry it either");
         let entries = names(&["elpis_0.1.0.efi", "elpis_0.2.0+3.efi"]);
         let verdict = works(&entries, &grub("good=a try=b left=0"), "0.1.0", Slot::A);
         assert_eq!(verdict.fell_back.as_deref(), Some("0.2.0"));
@@ -258,7 +265,7 @@ mod tests {
         let behind = rename("elpis_0.1.0.1.efi", "elpis_0.1.0.1+0.efi");
         assert_eq!(turn.acts, [behind, rename("elpis_0.1.0.efi", "elpis_0.1.0+3.efi")]);
 
-        // It works: kept, and the newer one stays behind it.
+        // The older version works: it is marked as good, and the newer one stays demoted.
         for (entries, vars) in [
             (names(&["elpis_0.1.0+2-1.efi", "elpis_0.1.0.1+0.efi"]), grub("good=b try=a left=3")),
             (names(&["elpis_0.1.0+3.efi", "elpis_0.1.0.1+0.efi"]), grub("good=b try=a left=2")),
@@ -271,7 +278,7 @@ mod tests {
         let after = names(&["elpis_0.1.0.efi", "elpis_0.1.0.1+0.efi"]);
         assert_eq!(works(&after, &grub("good=a"), "0.1.0", Slot::A), Verdict::default());
         assert!(!on_trial(&after, &grub("good=a"), "0.1.0", Slot::A));
-        // And forward again, as after an update.
+        // Switching forward again works like an update.
         let turn = turn_to_other(&after, "0.1.0", Slot::A).unwrap_or_else(|why| panic!("{why}"));
         assert_eq!(turn.acts, [rename("elpis_0.1.0.1+0.efi", "elpis_0.1.0.1+3.efi")]);
     }
@@ -279,7 +286,7 @@ mod tests {
     #[test]
     fn one_that_a_person_went_back_to_in_vain_is_left() {
         for (entries, vars) in [
-            // Started in its place, as the last one: it is counted.
+            // The demoted entry was booted as the last resort, so its attempt was counted.
             (names(&["elpis_0.1.0+0-3.efi", "elpis_0.2.0+0-1.efi"]), grub("good=b try=a left=3")),
             (names(&["elpis_0.1.0+3.efi", "elpis_0.2.0+0.efi"]), grub("good=b try=a left=0")),
         ] {
@@ -298,9 +305,9 @@ mod tests {
     fn there_is_not_always_one_to_go_back_to() {
         for (list, why) in [
             (&["elpis_0.2.0.efi"][..], "no other version"),
-            (&["elpis_0.2.0+2-1.efi", "elpis_0.1.0.efi"], "not shown yet"),
+            (&["elpis_0.2.0+2-1.efi", "elpis_0.1.0.efi"], "not confirmed as working yet"),
             (&["elpis_0.2.0+0.efi", "elpis_0.1.0+3.efi"], "restart first"),
-            (&["elpis_0.2.0.efi", "elpis_0.3.0+3.efi"], "to be started already"),
+            (&["elpis_0.2.0.efi", "elpis_0.3.0+3.efi"], "already scheduled to start"),
             (&["elpis_0.2.0.efi", "new", "elpis_x+y.efi"], "no other version"),
         ] {
             let turn = turn_to_other(&names(list), "0.2.0", Slot::B);

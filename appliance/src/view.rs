@@ -1,65 +1,66 @@
-//! What the screen says: the state of the machine in plain words. PURE.
+//! Contents of the status screen: describes the state of the machine as text. Performs no I/O.
 
 use crate::encryption::Locked;
 use elpis_cluster::agent::{NodeLine, Status};
 use elpis_node_api::Role;
 use std::path::Path;
 
-/// How bad it is.
+/// Overall health of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// It works, and a node may be lost.
+    /// Running, and the cluster tolerates a node failure.
     Good,
-    /// It works, and no node may be lost.
+    /// Running, but the cluster tolerates no node failure.
     Notice,
-    /// It is on its way.
+    /// Still starting.
     Starting,
-    /// It does not work.
+    /// Not working.
     Bad,
 }
 
-/// What the machine knows of itself.
+/// Local information about the machine, available without the node daemon.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     pub version: String,
-    /// `None` until it is made.
+    /// Node name, or `None` until it is generated.
     pub name: Option<String>,
-    /// `None` without a network.
+    /// IP address, or `None` without a network.
     pub address: Option<String>,
-    /// It was started from a medium: nothing is kept over a restart.
+    /// Whether the machine booted from a medium, so that nothing survives a restart.
     pub live: bool,
-    /// It was started from a disk, whose state cannot be mounted.
+    /// Whether the machine booted from a disk whose state partition cannot be mounted.
     pub state_missing: bool,
-    /// Its state is encrypted, and nothing has opened it yet.
+    /// Set while the state is encrypted and not yet unlocked.
     pub locked: Option<Locked>,
-    /// The recovery key of the disk that was just installed on.
+    /// Recovery key of the disk that was just installed on.
     pub recovery_key: Option<String>,
-    /// Nobody has asked for the recovery key of this machine's disk yet.
+    /// Whether the recovery key of this machine's disk has yet to be viewed.
     pub recovery_unseen: bool,
-    /// A unit that failed before there was an address.
+    /// A unit that failed before the machine had an IP address.
     pub failed: Option<String>,
-    /// What the last audit found, when all of it was well.
+    /// Summary of the last audit, if all checks passed.
     pub audit: Option<String>,
-    /// An installation or an update: its name, and how far it is.
+    /// Label and progress of an installation, update or rollback.
     pub work: Option<(&'static str, String)>,
-    /// The first administrator's password, until somebody changes it.
+    /// Initial administrator password, until it is changed.
     pub password: Option<String>,
-    /// Its own six words, while it waits to be let into a cluster.
+    /// The machine's own join code, while it is waiting to be added to a cluster.
     pub words: Option<String>,
-    /// SHA-256 of the console's certificate, as `4A:7F:…`; `None` until it is made.
+    /// SHA-256 fingerprint of the console certificate, such as `4A:7F:…`, or `None` until the certificate is
+    /// generated.
     pub certificate: Option<String>,
-    /// Fingerprint of the machine's key for SSH, while that is on.
+    /// Fingerprint of the SSH host key, while SSH is enabled.
     pub ssh: Option<String>,
-    /// What is wrong with the answers given before the start, and with the units.
+    /// Errors in the boot configuration, and errors reported by the units.
     pub problems: Vec<String>,
 }
 
-/// Where agents' files come in: Tentacle's own port.
+/// Standard Tentacle port, on which agent reports arrive.
 const TENTACLE: u16 = 41_121;
-/// Steps of a start.
+/// Number of startup steps.
 const STEPS: u32 = 6;
 
-/// The state in one line.
+/// Returns the health of the machine and a one-line summary.
 #[must_use]
 pub fn headline(facts: &Facts, status: Option<&Status>) -> (Level, String) {
     let step =
@@ -68,19 +69,19 @@ pub fn headline(facts: &Facts, status: Option<&Status>) -> (Level, String) {
         return (Level::Bad, locked.headline().to_owned());
     }
     if facts.state_missing {
-        return (Level::Bad, "The disk's state cannot be mounted: the disk fails, or is damaged".to_owned());
+        return (Level::Bad, "Cannot mount the state partition: the disk is failing or damaged".to_owned());
     }
     if let Some(unit) = facts.failed.as_ref().filter(|_| facts.address.is_none()) {
-        return (Level::Bad, format!("This machine does not start: {unit} failed (l shows its log)"));
+        return (Level::Bad, format!("Startup stopped: {unit} failed (press l for its log)"));
     }
     if facts.address.is_none() {
-        return step(1, "an address (is the cable in?)");
+        return step(1, "IP address (is the network cable connected?)");
     }
-    let Some(status) = status else { return step(2, "the node agent") };
+    let Some(status) = status else { return step(2, "node daemon") };
     match status.state.as_str() {
-        "no-cluster" => return step(3, "a cluster of one"),
+        "no-cluster" => return step(3, "single-node cluster"),
         "given-up" => return (Level::Bad, status.reason.clone()),
-        "joining" => return (Level::Starting, "Joining a cluster: the others let this node in".to_owned()),
+        "joining" => return (Level::Starting, "Joining a cluster: waiting for the members to add this node".to_owned()),
         _ => {}
     }
     if status.master.is_none() {
@@ -88,26 +89,26 @@ pub fn headline(facts: &Facts, status: Option<&Status>) -> (Level, String) {
     }
     let database = status.database.as_ref();
     if database.is_some_and(|database| database.waits.is_some()) {
-        return (Level::Bad, "No primary: somebody with the newest rows must come back".to_owned());
+        return (Level::Bad, "No primary: waiting for a node with the newest data to return".to_owned());
     }
     if !database.is_some_and(|database| database.ready) {
-        return step(4, "the database");
+        return step(4, "database");
     }
     let mine = mine(status);
     if let Some(node) = mine.filter(|node| !node.unfit.is_empty()) {
-        return (Level::Bad, format!("This node cannot work: {}", node.unfit));
+        return (Level::Bad, format!("This node is unhealthy: {}", node.unfit));
     }
     if status.shards.owned < status.shards.total {
         let (owned, total) = (status.shards.owned, status.shards.total);
-        return step(5, &format!("the work is given out, {owned} of {total} shards"));
+        return step(5, &format!("assigning shards, {owned} of {total}"));
     }
     let late = mine.and_then(|node| node.services.iter().find(|(_, state)| *state != "up"));
     if let Some((service, _)) = late {
-        return step(6, &format!("the {service}"));
+        return step(6, &format!("{service} service"));
     }
     let probes = |node: &&NodeLine| node.roles.iter().any(|role| role == Role::NetworkServer.as_str());
     if let Some(node) = mine.filter(probes).filter(|node| !node.cannot_probe.is_empty()) {
-        return (Level::Bad, format!("This node runs no checks: {}", node.cannot_probe));
+        return (Level::Bad, format!("Node cannot run checks: {}", node.cannot_probe));
     }
     let more = match status.nodes.len() {
         1 => ": add two more",
@@ -121,20 +122,21 @@ pub fn headline(facts: &Facts, status: Option<&Status>) -> (Level, String) {
     } else {
         more.to_owned()
     };
-    (level, format!("Working, can lose {} {nodes}{reason}", status.can_lose))
+    (level, format!("Running, tolerates {} failed {nodes}{reason}", status.can_lose))
 }
 
-/// The line of the node that answers.
+/// Returns the entry of the node that reported the status.
 #[must_use]
 pub fn mine(status: &Status) -> Option<&NodeLine> {
     status.nodes.iter().find(|node| Some(node.id) == status.node)
 }
 
-/// Who is there, and who has to come.
+/// Returns the headline for a cluster without a master: which nodes are online, and which are needed for a
+/// quorum.
 fn no_master(status: &Status) -> (Level, String) {
-    // Until somebody was asked, an election may be on.
+    // Until the other nodes have been polled, an election may just be in progress.
     let Some(majority) = &status.majority else {
-        return (Level::Starting, format!("Starting, step 3 of {STEPS}: the cluster"));
+        return (Level::Starting, format!("Starting, step 3 of {STEPS}: cluster"));
     };
     let voters = status.nodes.iter().filter(|node| node.voter).map(|node| node.name.as_str());
     let (missing, there): (Vec<&str>, Vec<&str>) =
@@ -146,37 +148,37 @@ fn no_master(status: &Status) -> (Level, String) {
         all if all == missing.len() => (String::new(), " and "),
         some => (format!("{some} of "), ", "),
     };
-    // One that only follows, so far, is not counted.
+    // A node that is not a voter yet does not count.
     let has = if there.is_empty() { String::new() } else { format!("has {}, ", there.join(", ")) };
     (Level::Bad, format!("Waiting for {needed} more {nodes}: {has}needs {of}{}", missing.join(or)))
 }
 
-/// The lines below it: a name and a value each.
+/// Returns the lines below the headline, each as a label and a value.
 #[must_use]
 pub fn lines(facts: &Facts, status: Option<&Status>) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     if let Some(address) = &facts.address {
         lines.push(("Console", format!("https://{address}/")));
         if let Some(password) = &facts.password {
-            lines.push(("", format!("user admin, password {password} (made at the first start)")));
+            lines.push(("", format!("user admin, password {password} (generated at first boot)")));
         }
         if let Some(print) = &facts.certificate {
             lines.push(("", format!("certificate {}", ends(print))));
         }
         lines.push(("Agents", format!("{address}, port {TENTACLE} (Tentacle)")));
         if let Some(print) = &facts.ssh {
-            lines.push(("SSH", format!("on for root, key {print}")));
+            lines.push(("SSH", format!("enabled for root, key {print}")));
         }
         if let Some(words) = &facts.words {
-            lines.push(("Join me", format!("words: {words}")));
-            lines.push(("", "type them in your cluster's console, page Cluster".to_owned()));
+            lines.push(("Join code", format!("words: {words}")));
+            lines.push(("", "enter them on the Cluster page of your cluster's console".to_owned()));
         }
     }
-    // Before what may fill the screen: a cluster of many nodes.
+    // Problems come before the node list, which can fill the screen in a large cluster.
     let locked = facts.locked.as_ref().and_then(|locked| locked.why.clone());
     let problems = locked.into_iter().chain(status.and_then(mine).and_then(clock));
     lines.extend(problems.chain(facts.problems.iter().cloned()).map(|text| ("Problem", text)));
-    lines.extend(status.and_then(way_out).map(|text| ("Way out", text)));
+    lines.extend(status.and_then(way_out).map(|text| ("Next step", text)));
     if let Some(status) = status.filter(|status| status.state == "member") {
         let master = status.master.as_deref().unwrap_or("none");
         let count = status.nodes.len();
@@ -188,8 +190,8 @@ pub fn lines(facts: &Facts, status: Option<&Status>) -> Vec<(&'static str, Strin
             lines.push(("Database", format!("primary {primary}, {}", database.mode)));
         }
         for (address, node) in &status.addresses {
-            let node = if node.is_empty() { "nobody yet" } else { node };
-            lines.push(("Address", format!("{address}, virtual, given to {node}")));
+            let node = if node.is_empty() { "no node yet" } else { node };
+            lines.push(("VIP", format!("{address}, assigned to {node}")));
         }
         lines.extend(status.update.as_ref().map(|update| ("Rollout", update.text())));
         for node in &status.nodes {
@@ -197,7 +199,7 @@ pub fn lines(facts: &Facts, status: Option<&Status>) -> Vec<(&'static str, Strin
             let services = node.services.values();
             let (up, all) = (services.clone().filter(|state| *state == "up").count(), services.count());
             let line = format!(
-                "{:<14} {:<20} {:<9} {role:<8} {up}/{all} servers",
+                "{:<14} {:<20} {:<9} {role:<8} {up}/{all} services",
                 node.name, node.address, node.state
             );
             lines.push(("Node", line));
@@ -207,24 +209,25 @@ pub fn lines(facts: &Facts, status: Option<&Status>) -> Vec<(&'static str, Strin
         }
     }
     if facts.live {
-        lines.push(("State", "in memory: a restart loses it; i installs on a disk".to_owned()));
+        lines.push(("State", "in memory, lost on restart; press i to install on a disk".to_owned()));
     }
     if let Some(key) = &facts.recovery_key {
         lines.push(("Recovery", format!("{key}: write it down.")));
         lines.push((
             "",
-            "It opens the disk when the TPM does not, and is shown until the restart only".to_owned(),
+            "The key unlocks the disk if the TPM fails to, and is shown only until the restart".to_owned(),
         ));
     }
     if facts.recovery_unseen {
-        lines.push(("Recovery", "this disk's key is still here: press k and write it down".to_owned()));
+        lines.push(("Recovery", "the recovery key is still on this disk: press k and write it down".to_owned()));
     }
     lines.extend(facts.work.clone());
     lines.extend(facts.audit.clone().map(|found| ("Audit", found)));
     lines
 }
 
-/// Where the cluster or its database stands still, and could go on without those that are missed.
+/// Returns the recovery hint if the cluster or its database is stalled and could continue without the missing
+/// nodes.
 fn way_out(status: &Status) -> Option<String> {
     let majority = status.majority.as_ref().filter(|majority| !majority.command.is_empty());
     let waits = status.database.as_ref().and_then(|database| database.waits.as_ref());
@@ -234,30 +237,33 @@ fn way_out(status: &Status) -> Option<String> {
         Some(_) => String::new(),
         None => waits.filter(|waits| !waits.command.is_empty()).map(|_| String::new())?,
     };
-    Some(format!("are they lost for good? The key g{place} goes on without them"))
+    Some(format!("nodes permanently lost? Press g{place} to continue without them"))
 }
 
-/// Slots do not suffer, what people read does.
+/// Returns a warning if the node's clock is skewed. Skew does not affect slots, but it makes displayed times
+/// wrong.
 fn clock(node: &NodeLine) -> Option<String> {
     const OFF_MS: i64 = 1000;
     let off = node.skew_ms;
     let direction = if off > 0 { "ahead of" } else { "behind" };
     (off.abs() > OFF_MS).then(|| {
         format!(
-            "this clock is {} s {direction} the cluster's: does it reach a time server (UDP port 123)?",
+            "this clock is {} s {direction} the cluster's: check that an NTP server is reachable (UDP \
+             port 123)",
             off.abs() / 1000
         )
     })
 }
 
-/// How quickly a silent node is given up.
+/// Formats the timing profile, which determines how quickly an unresponsive node is considered failed.
 fn profile(status: &Status) -> String {
     let Some(profile) = &status.profile else { return String::new() };
-    let change = if profile.settled { "" } else { ", a change is on" };
+    let change = if profile.settled { "" } else { ", changing" };
     format!(", profile {}{change}", profile.wanted)
 }
 
-/// PURE: the first and the last eight bytes of a fingerprint: nobody makes another certificate with the same ones.
+/// Abbreviates a fingerprint to its first and last eight bytes. Forging a certificate that matches both is
+/// infeasible.
 fn ends(print: &str) -> String {
     const EIGHT: usize = 8 * 3 - 1;
     let last = print.len().saturating_sub(EIGHT);
@@ -267,7 +273,8 @@ fn ends(print: &str) -> String {
     }
 }
 
-/// PURE: whether a folder keeps its content over a restart, by `/proc/mounts`: the longest mount point that holds it.
+/// Returns whether a directory survives a restart, based on the longest mount point in `/proc/mounts` that
+/// contains it.
 #[must_use]
 pub fn is_kept(mounts: &str, folder: &Path) -> bool {
     let mount = |line: &str| -> Option<(usize, bool)> {

@@ -1,19 +1,19 @@
-//! Who the machine asks or tells: servers of the time, a log server, the place of newer images.
+//! External servers in the boot configuration: NTP servers, the log server and the update URL.
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
-/// A server that is asked for the time.
+/// An NTP server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeServer {
-    /// Name or address.
+    /// Host name or IP address.
     pub host: String,
-    /// By Network Time Security (RFC 8915): its answers prove whose they are.
+    /// Whether responses are authenticated with Network Time Security (RFC 8915).
     pub nts: bool,
 }
 
 impl TimeServer {
-    /// More are not asked.
+    /// Maximum number of NTP servers.
     pub(super) const MOST: usize = 8;
 
     pub(super) fn list(text: &str) -> Option<Vec<TimeServer>> {
@@ -32,7 +32,7 @@ impl TimeServer {
     }
 }
 
-/// PURE: sources of chrony.
+/// Returns the contents of chrony's sources file.
 #[must_use]
 pub fn time_sources(servers: &[TimeServer]) -> String {
     if servers.is_empty() {
@@ -43,13 +43,14 @@ pub fn time_sources(servers: &[TimeServer]) -> String {
     servers.iter().map(line).collect()
 }
 
-/// A server that takes the journal: syslog over TLS. As text `HOST:PORT` or `HOST:PORT,SHA256`.
+/// A server that receives the journal as syslog over TLS. The text form is `HOST:PORT` or `HOST:PORT,SHA256`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogServer {
-    /// Name or IPv4 address.
+    /// Host name or IPv4 address.
     pub host: String,
     pub port: u16,
-    /// SHA-256 of its certificate, 64 small hex digits; `None` = an authority that Debian knows vouches for it.
+    /// SHA-256 fingerprint of the server certificate, as 64 lowercase hex digits. If `None`, the certificate
+    /// must be signed by a CA that Debian trusts.
     pub sha256: Option<String>,
 }
 
@@ -67,8 +68,8 @@ impl FromStr for LogServer {
         let sum = |sum: &String| sum.len() == 64 && sum.bytes().all(|digit| digit.is_ascii_hexdigit());
         match usable && port > 0 && sha256.iter().all(sum) {
             true => Ok(LogServer { host: host.to_owned(), port, sha256 }),
-            false => Err("HOST:PORT of a log server is needed, and behind a comma the SHA-256 of its certificate where no \
-                          known authority has signed that"
+            false => Err("expected HOST:PORT of a log server, followed by a comma and the SHA-256 of its \
+             certificate unless a trusted CA signed it"
                 .to_owned()),
         }
     }
@@ -81,12 +82,13 @@ impl Display for LogServer {
     }
 }
 
-/// PURE: an address that images of newer versions are fetched from, as the web writes it.
+/// Returns whether `text` is a valid HTTP(S) URL for downloading update images.
 pub(super) fn is_place(text: &str) -> bool {
     let rest =
         ["https://", "http://"].iter().find_map(|scheme| text.strip_prefix(scheme)).unwrap_or_default();
     let host = rest.split('/').next().unwrap_or_default();
-    // What RFC 3986 allows, but quotes: units are started with it.
+    // The characters that RFC 3986 allows, except quotes, because the URL is passed on the command line of a
+    // systemd unit.
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/?#[]@!&()*+,;=%".contains(c);
     text.len() <= 2048 && !host.is_empty() && !host.contains('@') && rest.chars().all(plain)
 }

@@ -1,14 +1,14 @@
-//! Who may log in by SSH: public keys of people.
+//! Public keys of the users who may log in over SSH.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::fmt::{self, Display, Formatter};
 
-/// A public key, as its base64 form, which begins with its kind.
+/// A public key in base64. The encoded data starts with the key type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SshKey(String);
 
-/// Kinds that the server takes.
+/// Key types that the SSH server accepts.
 const KINDS: [&str; 7] = [
     "ssh-ed25519",
     "ssh-rsa",
@@ -18,16 +18,18 @@ const KINDS: [&str; 7] = [
     "sk-ssh-ed25519@openssh.com",
     "sk-ecdsa-sha2-nistp256@openssh.com",
 ];
-/// Longest one, in characters: RSA with 8,192 bits has 1,400.
+/// Maximum key length, in characters. An 8,192-bit RSA key has 1,400.
 const LONGEST: usize = 2_000;
-/// More are not taken.
+/// Maximum number of keys.
 const MOST: usize = 8;
 
 impl SshKey {
-    /// Keys parted by commas, each as a line of a `.pub` file has it, or its base64 form alone. `none` = nobody.
+    /// Parses a comma-separated list of keys. Each key is either a line from a `.pub` file or only its base64
+    /// part. `none` gives an empty list.
     ///
     /// # Errors
-    /// What is needed. What was given is not repeated: it may be a secret by mistake.
+    /// If a key is invalid or there are too many. The message does not echo the input, which could be a
+    /// private key entered by mistake.
     pub fn list(text: &str) -> Result<Vec<SshKey>, String> {
         if text.trim() == "none" {
             return Ok(Vec::new());
@@ -35,8 +37,8 @@ impl SshKey {
         let keys: Option<Vec<SshKey>> = text.split(',').map(SshKey::of).collect();
         keys.filter(|keys| keys.len() <= MOST).ok_or_else(|| {
             format!(
-                "up to {MOST} public keys are needed, parted by commas, each as a file that ends in .pub has it: \
-                 ssh-ed25519 AAAA…; or none"
+                "expected up to {MOST} comma-separated public keys in .pub file format (ssh-ed25519 \
+                 AAAA…), or none"
             )
         })
     }
@@ -44,14 +46,14 @@ impl SshKey {
     fn of(text: &str) -> Option<SshKey> {
         let mut words = text.split_whitespace();
         let first = words.next()?;
-        // What stands behind it is whose it is.
+        // Any text after the key is a comment.
         let key = if KINDS.contains(&first) { words.next()? } else { first };
         (key.len() <= LONGEST && kind(key).is_some()).then(|| SshKey(key.to_owned()))
     }
 }
 
-/// Of a whole key: fields, each behind its length, of which the first names the kind (RFC 4253, 6.6). One that was cut
-/// would let nobody in.
+/// Returns the type of a complete key. A key consists of length-prefixed fields, the first of which is the
+/// type (RFC 4253, section 6.6). A truncated key is rejected because it could never be used to log in.
 fn kind(key: &str) -> Option<&'static str> {
     let bytes = STANDARD.decode(key).ok()?;
     let mut rest = bytes.as_slice();
@@ -71,7 +73,7 @@ impl Display for SshKey {
     }
 }
 
-/// PURE: the server's list of who may log in.
+/// Returns the contents of the `authorized_keys` file.
 #[must_use]
 pub fn authorized_keys(keys: &[SshKey]) -> String {
     keys.iter().map(|key| format!("{} {key}\n", kind(&key.0).unwrap_or_default())).collect()
@@ -91,7 +93,7 @@ mod tests {
         assert!(wrong.is_empty(), "{wrong:?}");
         let line = format!("ssh-ed25519 {KEY}\n");
         assert_eq!(authorized_keys(&answers.ssh), line.repeat(2));
-        assert_eq!(answers.options(), "", "root keeps it");
+        assert_eq!(answers.options(), "", "SSH keys are stored separately by root");
         let (none, wrong) = Answers::parse(&format!("elpis.ssh={KEY} elpis.ssh=none"));
         assert!(none.ssh.is_empty() && wrong.is_empty());
     }

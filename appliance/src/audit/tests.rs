@@ -69,7 +69,7 @@ fn a_hardened_machine_passes() {
     let wrong: Vec<&Line> = lines.iter().filter(|line| line.wrong.is_some()).collect();
     assert!(wrong.is_empty(), "{wrong:?}");
     assert_eq!(summary(&lines), "15 checks passed");
-    // With SSH turned on, too.
+    // The audit also passes with SSH enabled.
     seen.ssh = true;
     seen.rules.push_str("set turned_on {\n elements = { 22 }\n}");
     seen.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n");
@@ -84,33 +84,33 @@ fn says_whether_the_state_is_encrypted() {
         encryption(&seen)
     };
     let passes = |what| Line { what, wrong: None };
-    assert_eq!(said(|_| ()), passes("the disk's state is not encrypted, as it was installed"));
+    assert_eq!(said(|_| ()), passes("the state on disk is not encrypted, as chosen at installation"));
     assert_eq!(
         said(|s| s.encrypted = vec!["/dev/vda5".into(), "/dev/vda6".into()]),
-        passes("the disk's state is encrypted")
+        passes("the state on disk is encrypted")
     );
-    assert_eq!(said(|s| s.installed = false), passes("the state is in memory alone"));
+    assert_eq!(said(|s| s.installed = false), passes("the state is stored in memory only"));
 }
 
 #[test]
 fn each_weakness_is_found() {
     type Change = fn(&mut Seen);
     let changes: [(&str, Change); 27] = [
-        ("/dev/vda6 is not", |s| s.encrypted = vec!["/dev/vda5".into()]),
-        ("it is /dev/vda3", |s| s.mounts = s.mounts.replace("/dev/mapper/root", "/dev/vda3")),
-        ("it is /dev/mapper/root", |s| s.command_line.clear()),
+        ("/dev/vda6 is not encrypted", |s| s.encrypted = vec!["/dev/vda5".into()]),
+        ("found /dev/vda3", |s| s.mounts = s.mounts.replace("/dev/mapper/root", "/dev/vda3")),
+        ("found /dev/mapper/root", |s| s.command_line.clear()),
         ("/tmp lacks nodev", |s| {
             s.mounts = s.mounts.replace("/tmp tmpfs rw,nosuid,nodev", "/tmp tmpfs rw,nosuid");
         }),
-        ("/var/lib/elpis is no mount", |s| s.mounts = s.mounts.replace(" /var/lib/elpis ", " /mnt ")),
-        ("it says \"N\"", |s| s.signed_modules = "N\n".into()),
-        ("it says \"\"", |s| s.lockdown.clear()),
+        ("/var/lib/elpis is not a mount point", |s| s.mounts = s.mounts.replace(" /var/lib/elpis ", " /mnt ")),
+        ("the value is \"N\"", |s| s.signed_modules = "N\n".into()),
+        ("the value is \"\"", |s| s.lockdown.clear()),
         ("kernel.sysrq is \"1\"", |s| drop(s.set.insert("kernel.sysrq".into(), "1".into()))),
-        ("names none", |s| s.wanted.clear()),
+        ("defines no settings", |s| s.wanted.clear()),
         ("not loaded", |s| s.rules.clear()),
-        ("it opens {22, 443, 7946}", |s| s.rules = s.rules.replace("{ 443", "{ 22, 443")),
-        ("also {22}", |s| s.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n")),
-        ("cannot be read", |s| s.tcp.clear()),
+        ("open ports are {22, 443, 7946}", |s| s.rules = s.rules.replace("{ 443", "{ 22, 443")),
+        ("also listening on {22}", |s| s.tcp.push_str("  4: 00000000:0016 00000000:0000 0A 0\n")),
+        ("cannot read the listening sockets", |s| s.tcp.clear()),
         ("root", |s| s.shadow = "root::1\n".into()),
         ("dropbear", |s| s.ways_in = vec!["/usr/sbin/dropbear".into()]),
         ("port 22 is open", |s| s.rules.push_str("elements = { 22 }")),
@@ -118,17 +118,17 @@ fn each_weakness_is_found() {
         ("/bin/su and 1 more", |s| s.set_id = vec!["/bin/su".into(), "/bin/mount".into()]),
         ("/etc/x", |s| s.writable = vec!["/etc/x".into()]),
         ("node.key", |s| s.open_secrets = vec!["node.key".into()]),
-        ("are both elpis-console", |s| {
+        ("both run as elpis-console", |s| {
             s.units[1].1 = s.units[1].1.replace("User=elpis-network-server", "User=elpis-console");
         }),
         ("runs as root", |s| s.units[1].1 = s.units[1].1.replace("User=elpis-network-server", "")),
-        ("there is no user elpis-network-server", |s| {
+        ("user elpis-network-server does not exist", |s| {
             s.users = s.users.replace("elpis-network-server", "other");
         }),
-        ("port 443 listens user 700", |s| s.tcp = s.tcp.replace(" 705\n", " 700\n")),
-        ("no unit could be read", |s| s.units.clear()),
-        ("/spool is of 700:700, 700", |s| *owned(s, "spool") = ("spool".into(), 700, 700, 0o700)),
-        ("/node.key is of 705, 600", |s| owned(s, "node.key").1 = 705),
+        ("port 443 runs as user 700", |s| s.tcp = s.tcp.replace(" 705\n", " 700\n")),
+        ("cannot read any unit", |s| s.units.clear()),
+        ("/spool has owner 700:700 and mode 700", |s| *owned(s, "spool") = ("spool".into(), 700, 700, 0o700)),
+        ("/node.key has owner 705 and mode 600", |s| owned(s, "node.key").1 = 705),
     ];
     for (says, change) in changes {
         let mut seen = good();
@@ -145,7 +145,7 @@ fn what_could_not_be_read_does_not_pass() {
     assert!(
         passed
             .iter()
-            .all(|what| ["nothing", "no file", "nobody but", "keys"].iter().any(|w| what.starts_with(w))),
+            .all(|what| ["no remote shell", "no file", "the root file system has no", "keys"].iter().any(|w| what.starts_with(w))),
         "{passed:?}"
     );
 }

@@ -39,30 +39,30 @@ fn a_start_is_told_step_by_step() {
     };
     assert_eq!(
         headline(&Facts::default(), Some(&one)).1,
-        "Starting, step 1 of 6: an address (is the cable in?)"
+        "Starting, step 1 of 6: IP address (is the network cable connected?)"
     );
-    assert_eq!(headline(&facts(), None).1, "Starting, step 2 of 6: the node agent");
-    assert_eq!(starting(&|s| s.state = "no-cluster".into()), "Starting, step 3 of 6: a cluster of one");
-    assert_eq!(starting(&|s| s.master = None), "Starting, step 3 of 6: the cluster");
-    assert_eq!(starting(&|s| s.database = None), "Starting, step 4 of 6: the database");
+    assert_eq!(headline(&facts(), None).1, "Starting, step 2 of 6: node daemon");
+    assert_eq!(starting(&|s| s.state = "no-cluster".into()), "Starting, step 3 of 6: single-node cluster");
+    assert_eq!(starting(&|s| s.master = None), "Starting, step 3 of 6: cluster");
+    assert_eq!(starting(&|s| s.database = None), "Starting, step 4 of 6: database");
     assert_eq!(
         starting(&|s| s.shards.owned = 7),
-        "Starting, step 5 of 6: the work is given out, 7 of 4096 shards"
+        "Starting, step 5 of 6: assigning shards, 7 of 4096"
     );
     assert_eq!(
         starting(&|s| s.nodes[0].services = [("console".into(), "starting".into())].into()),
-        "Starting, step 6 of 6: the console"
+        "Starting, step 6 of 6: console service"
     );
     assert_eq!(
         headline(&facts(), Some(&one)),
-        (Level::Notice, "Working, can lose 0 nodes: add two more".to_owned())
+        (Level::Notice, "Running, tolerates 0 failed nodes: add two more".to_owned())
     );
 }
 
 #[test]
 fn says_what_may_be_lost_and_who_is_missing() {
     let three = works(&["kite-4412", "heron-9021", "wren-1177"], 1);
-    assert_eq!(headline(&facts(), Some(&three)), (Level::Good, "Working, can lose 1 node".to_owned()));
+    assert_eq!(headline(&facts(), Some(&three)), (Level::Good, "Running, tolerates 1 failed node".to_owned()));
     let missing = |names: &[&str]| {
         let missing = names.iter().map(|name| (*name).to_owned()).collect();
         Some(MajorityLine { missing, ..MajorityLine::default() })
@@ -80,24 +80,24 @@ fn says_what_may_be_lost_and_who_is_missing() {
     (newcomer.master, newcomer.majority) = (None, missing(&["heron-9021"]));
     assert_eq!(headline(&facts(), Some(&newcomer)).1, "Waiting for 1 more node: needs heron-9021");
     let early = Status { master: None, ..three.clone() };
-    assert_eq!(headline(&facts(), Some(&early)).0, Level::Starting, "an election may be on");
+    assert_eq!(headline(&facts(), Some(&early)).0, Level::Starting, "an election may be in progress");
     let given_up = Status { state: "given-up".into(), reason: "reset it".into(), ..Status::default() };
     assert_eq!(headline(&facts(), Some(&given_up)), (Level::Bad, "reset it".to_owned()));
     let mut weak = three;
     (weak.can_lose, weak.reason) = (0, "wren-1177 is down".into());
-    assert_eq!(headline(&facts(), Some(&weak)).1, "Working, can lose 0 nodes: wren-1177 is down");
+    assert_eq!(headline(&facts(), Some(&weak)).1, "Running, tolerates 0 failed nodes: wren-1177 is down");
     let mut unfit = works(&["kite-4412"], 0);
     (unfit.nodes[0].unfit, unfit.shards.owned) = ("data server: no table".into(), 0);
     assert_eq!(
         headline(&facts(), Some(&unfit)),
-        (Level::Bad, "This node cannot work: data server: no table".to_owned())
+        (Level::Bad, "This node is unhealthy: data server: no table".to_owned())
     );
     let mut two = works(&["kite-4412", "heron-9021"], 0);
     (two.nodes[0].roles, two.nodes[0].cannot_probe) =
         (vec!["network-server".into()], "no raw sockets".into());
-    assert_eq!(headline(&facts(), Some(&two)).1, "This node runs no checks: no raw sockets");
+    assert_eq!(headline(&facts(), Some(&two)).1, "Node cannot run checks: no raw sockets");
     two.nodes[0].roles.clear();
-    assert_eq!(headline(&facts(), Some(&two)).1, "Working, can lose 0 nodes: add one more");
+    assert_eq!(headline(&facts(), Some(&two)).1, "Running, tolerates 0 failed nodes: add one more");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn the_profile_stands_with_the_cluster() {
     one.profile = Some(ProfileLine { wanted: "metro".into(), settled: true, ..ProfileLine::default() });
     assert_eq!(shown(&one).unwrap().1, "kite, 1 node, master kite-4412, profile metro");
     one.profile.as_mut().unwrap().settled = false;
-    assert!(shown(&one).unwrap().1.ends_with("profile metro, a change is on"));
+    assert!(shown(&one).unwrap().1.ends_with("profile metro, changing"));
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_clock_that_is_off_is_a_problem() {
         lines(&facts(), Some(status)).into_iter().find(|line| line.0 == "Problem").map(|line| line.1)
     };
     (two.nodes[0].skew_ms, two.nodes[1].skew_ms) = (-1000, 90_000);
-    assert_eq!(problem(&two), None, "the other's is the other's");
+    assert_eq!(problem(&two), None, "another node's skew is not shown here");
     two.nodes[0].skew_ms = -3_600_000;
     assert!(problem(&two).unwrap().starts_with("this clock is 3600 s behind the cluster's"));
 }
@@ -159,7 +159,7 @@ fn a_start_that_failed_does_not_ask_for_a_cable() {
     let (level, text) = headline(&failed, None);
     assert!(level == Level::Bad && text.contains("elpis-owners.service failed"), "{text}");
     let later = Facts { address: Some("10.0.0.1".into()), ..failed };
-    assert_eq!(headline(&later, None).0, Level::Starting, "it went on");
+    assert_eq!(headline(&later, None).0, Level::Starting, "startup continued");
 }
 
 #[test]
@@ -174,8 +174,8 @@ fn a_certificate_is_compared_by_its_ends() {
 #[test]
 fn a_new_machine_shows_its_own_words() {
     let waits = Facts { words: Some("baba bobo".into()), ..facts() };
-    assert!(lines(&waits, None).contains(&("Join me", "words: baba bobo".to_owned())));
-    assert!(!lines(&facts(), None).iter().any(|line| line.0 == "Join me"));
+    assert!(lines(&waits, None).contains(&("Join code", "words: baba bobo".to_owned())));
+    assert!(!lines(&facts(), None).iter().any(|line| line.0 == "Join code"));
 }
 
 #[test]
@@ -190,18 +190,18 @@ fn what_is_kept_is_seen_by_the_mounts() {
 #[test]
 fn a_way_without_lost_nodes_is_offered_where_there_is_one() {
     let offered = |status: &Status| {
-        lines(&facts(), Some(status)).into_iter().find(|line| line.0 == "Way out").map(|line| line.1)
+        lines(&facts(), Some(status)).into_iter().find(|line| line.0 == "Next step").map(|line| line.1)
     };
     let mut three = works(&["kite-4412", "heron-9021", "wren-1177"], 0);
     assert_eq!(offered(&three), None);
     let command = "elpis cluster recover --survivors kite-4412".to_owned();
     let majority = MajorityLine { on: "kite-4412".into(), ..MajorityLine::default() };
     three.majority = Some(majority.clone());
-    assert_eq!(offered(&three), None, "not in the first two minutes");
+    assert_eq!(offered(&three), None, "no hint in the first two minutes");
     three.majority = Some(MajorityLine { command: command.clone(), ..majority.clone() });
-    assert_eq!(offered(&three).unwrap(), "are they lost for good? The key g goes on without them");
+    assert_eq!(offered(&three).unwrap(), "nodes permanently lost? Press g to continue without them");
     three.majority = Some(MajorityLine { command, on: "heron-9021".into(), ..majority });
-    assert!(offered(&three).unwrap().contains("The key g on heron-9021 goes on"));
+    assert!(offered(&three).unwrap().contains("Press g on heron-9021 to continue"));
     three.majority = None;
     let waits = WaitLine { command: "elpis database adopt".into(), ..WaitLine::default() };
     three.database.as_mut().unwrap().waits = Some(waits);

@@ -1,4 +1,4 @@
-//! Has a program run.
+//! Client that requests the execution of a program.
 
 use crate::{Answer, GO, LONGEST, Order};
 use std::io;
@@ -12,48 +12,49 @@ use tokio::process::{Child, Command};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// Programs that this process has run at the same time.
+/// Maximum number of programs that this process may have running concurrently.
 const AT_ONCE: usize = 16;
 static ROOM: Semaphore = Semaphore::const_new(AT_ONCE);
-/// For the first answer, and for the last one after the program's own time.
+/// Timeout for the first response, and grace period for the final response after the program's time limit.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// Who runs programs.
+/// How the runner process is started.
 #[derive(Clone, Debug)]
 pub enum Runner {
-    /// systemd starts one for each connection to this socket.
+    /// systemd starts one runner per connection to this socket.
     Socket(PathBuf),
-    /// `PROGRAM run-command --folder FOLDER`, as a child.
+    /// `PROGRAM run-command --folder FOLDER` is spawned as a child process.
     Child(PathBuf, PathBuf),
 }
 
-/// What became of it. `said`: in words, with the end of the program's output.
+/// Outcome of running a program. Each string is a readable description, including the end of the program's
+/// output if there is any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ran {
-    /// It ended with this code.
+    /// The program exited with this code.
     Exit(i32, String),
-    /// It did not begin; why.
+    /// The program did not start, for this reason.
     Not(String),
-    /// It began, and nobody knows how far it got; why.
+    /// The program started, but it is unknown how far it got, for this reason.
     Unsure(String),
 }
 
-/// Whether it could be run now; nothing is.
+/// Checks that the program could be run now, without running it.
 ///
 /// # Errors
-/// Why not.
+/// If the runner is unavailable or busy, or rejects the program.
 pub async fn look(runner: &Runner, program: &str) -> Result<(), String> {
     begin(runner, &Order { program: program.to_owned(), ..Order::default() }).await.map(drop)
 }
 
-/// Has it run.
+/// Runs the program and waits for the outcome.
 pub async fn run(runner: &Runner, order: &Order) -> Ran {
     let (mut stream, limit, _held) = match begin(runner, order).await {
         Ok(begun) => begun,
         Err(why) => return Ran::Not(why),
     };
     if let Err(error) = stream.write_all(GO.as_bytes()).await {
-        return Ran::Not(format!("no command can be run on this node now: {error}"));
+        return Ran::Not(format!("cannot run commands on this node right now: {error}"));
     }
     let name = &order.program;
     match timeout(limit + ANSWER, answer(&mut stream)).await {
@@ -65,51 +66,52 @@ pub async fn run(runner: &Runner, order: &Order) -> Ran {
             Ran::Unsure(told(&format!("{name}: killed by signal {signal}"), &said))
         }
         Ok(Ok(Answer::Late(limit, said))) => {
-            Ran::Unsure(told(&format!("{name}: killed, as it did not end within {limit} s"), &said))
+            Ran::Unsure(told(&format!("{name}: timed out after {limit} s and was killed"), &said))
         }
-        Ok(Ok(Answer::Ready(_))) | Err(_) => Ran::Unsure(format!("{name}: nobody says how it ended")),
-        Ok(Err(error)) => Ran::Unsure(format!("{name}: nobody says how it ended: {error}")),
+        Ok(Ok(Answer::Ready(_))) | Err(_) => Ran::Unsure(format!("{name}: the outcome is unknown")),
+        Ok(Err(error)) => Ran::Unsure(format!("{name}: the outcome is unknown: {error}")),
     }
 }
 
-/// What is kept until the program has ended: its place among those that run, and the process that runs it.
+/// Resources held until the program ends: the concurrency permit and the runner process.
 type Held = (SemaphorePermit<'static>, Option<Child>);
 
-/// Until it is ready to go, with the time that it will have.
+/// Sends the request and waits until the runner is ready. Also returns the program's time limit.
 async fn begin(runner: &Runner, order: &Order) -> Result<(BufReader<UnixStream>, Duration, Held), String> {
-    let room = ROOM.try_acquire().map_err(|_| format!("{AT_ONCE} commands are running already"))?;
+    let room = ROOM.try_acquire().map_err(|_| format!("{AT_ONCE} commands are already running"))?;
     let (stream, child) = connect(runner).await?;
     let mut stream = BufReader::new(stream);
     match timeout(ANSWER, ready(&mut stream, order)).await {
         Ok(Ok(Answer::Ready(limit))) => Ok((stream, Duration::from_secs(limit), (room, child))),
         Ok(Ok(Answer::Refused(why))) => Err(why),
-        Ok(Ok(other)) => Err(format!("no command can be run on this node: it says {other:?}")),
+        Ok(Ok(other)) => Err(format!("cannot run commands on this node: unexpected response {other:?}")),
         Ok(Err(error)) => Err(format!(
-            "no command can be run on this node now: {error}; see journalctl -u 'elpis-command*'"
+            "cannot run commands on this node right now: {error}; see journalctl -u 'elpis-command*'"
         )),
-        Err(_) => Err(format!("no command was started within {} s", ANSWER.as_secs())),
+        Err(_) => Err(format!("the command runner did not respond within {} s", ANSWER.as_secs())),
     }
 }
 
 fn told(how: &str, said: &str) -> String {
-    if said.is_empty() { how.to_owned() } else { format!("{how}; it said: {said}") }
+    if said.is_empty() { how.to_owned() } else { format!("{how}; output: {said}") }
 }
 
-/// A child ends by itself, and is then waited for.
+/// Connects to a runner. A child process exits on its own and is then reaped.
 async fn connect(runner: &Runner) -> Result<(UnixStream, Option<Child>), String> {
     match runner {
         Runner::Socket(path) => {
             let stream = UnixStream::connect(path).await;
             let text = |error| {
                 format!(
-                    "no command can be run on this node: {}: {error}; see systemctl status elpis-command.socket",
+                    "cannot run commands on this node: {}: {error}; see systemctl status \
+                     elpis-command.socket",
                     path.display()
                 )
             };
             Ok((stream.map_err(text)?, None))
         }
         Runner::Child(program, folder) => {
-            let text = |error: io::Error| format!("{} cannot be started: {error}", program.display());
+            let text = |error: io::Error| format!("cannot start {}: {error}", program.display());
             let (ours, theirs) = UnixStream::pair().map_err(text)?;
             let theirs = theirs.into_std().map_err(text)?;
             theirs.set_nonblocking(false).map_err(text)?;
@@ -124,7 +126,7 @@ async fn ready(stream: &mut BufReader<UnixStream>, order: &Order) -> io::Result<
     let mut line = serde_json::to_vec(order)?;
     line.push(b'\n');
     if line.len() as u64 > LONGEST {
-        return Err(io::Error::other("the message is too long"));
+        return Err(io::Error::other("the request is too large"));
     }
     stream.write_all(&line).await?;
     answer(stream).await

@@ -1,37 +1,39 @@
-//! Which programs may be run: those in the folder that nobody but its owner writes.
+//! Decides which programs may run: those in the commands directory that only their owner can write to.
 
 use std::fs::{self, Metadata};
 use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Names of programs in an error.
+/// Maximum number of program names listed in an error message.
 const NAMED: usize = 20;
 
-/// The file of a program. `owner`: who may have put it there, beside root.
+/// Returns the path of a program after checking that it is safe to run. `owner` is the user other than root
+/// who may own it.
 ///
 /// # Errors
-/// In words, with what to do.
+/// If the name is invalid, or the program is missing, not executable, owned by another user or writable by
+/// others. The message includes the remedy.
 pub(crate) fn program(folder: &Path, name: &str, owner: u32) -> Result<PathBuf, String> {
     let shown = folder.display();
-    // A name from elsewhere must not lead out of the folder.
+    // An untrusted name must not escape the directory.
     if name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']) {
-        return Err(format!("{name:?} is no name of a program"));
+        return Err(format!("{name:?} is not a valid program name"));
     }
     let there = folder.metadata().map_err(|error| match error.kind() {
-        ErrorKind::NotFound => format!("there is no folder {shown}; make it, and put {name} into it"),
-        _ => format!("{shown} cannot be read: {error}"),
+        ErrorKind::NotFound => format!("directory {shown} does not exist; create it and put {name} in it"),
+        _ => format!("cannot read {shown}: {error}"),
     })?;
     is_safe(folder, &there, owner)?;
     let file = folder.join(name);
-    // What a link leads to counts, and who may replace it.
+    // For a symlink, check the target and who can replace it.
     let (real, found) = match file.canonicalize().and_then(|real| Ok((real.clone(), real.metadata()?))) {
         Ok(found) if found.1.is_file() => found,
-        Ok(_) => return Err(format!("{} is no file", file.display())),
+        Ok(_) => return Err(format!("{} is not a file", file.display())),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return Err(format!("there is no command {name} in {shown}; {}", others(folder)));
+            return Err(format!("command {name} not found in {shown}; {}", others(folder)));
         }
-        Err(error) => return Err(format!("{} cannot be read: {error}", file.display())),
+        Err(error) => return Err(format!("cannot read {}: {error}", file.display())),
     };
     is_safe(&real, &found, owner)?;
     if let Some((parent, meta)) = real.parent().and_then(|parent| Some((parent, parent.metadata().ok()?))) {
@@ -43,21 +45,22 @@ pub(crate) fn program(folder: &Path, name: &str, owner: u32) -> Result<PathBuf, 
     Ok(file)
 }
 
-/// A file in the folder of commands.
+/// A file in the commands directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed {
     /// The file's name.
     pub name: String,
-    /// Why it would not be run, with the remedy; `None` if it would.
+    /// Reason why the file cannot be run, with the remedy, or `None` if it can.
     pub error: Option<String>,
 }
 
-/// Lists the files in the folder, and checks each as a run would. A missing folder has none.
+/// Lists the files in the directory, with the same checks as for a run. A missing directory gives an empty
+/// list.
 ///
 /// # Errors
-/// The folder cannot be read.
+/// If the directory cannot be read.
 pub fn installed(folder: &Path) -> Result<Vec<Installed>, String> {
-    let unreadable = |error| format!("{} cannot be read: {error}", folder.display());
+    let unreadable = |error| format!("cannot read {}: {error}", folder.display());
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(unreadable)?,
@@ -76,10 +79,10 @@ pub fn installed(folder: &Path) -> Result<Vec<Installed>, String> {
 fn is_safe(path: &Path, found: &Metadata, owner: u32) -> Result<(), String> {
     let shown = path.display();
     if ![0, owner].contains(&found.uid()) {
-        return Err(format!("{shown} is not root's, so it is not run: chown root {shown}"));
+        return Err(format!("{shown} is not owned by root, so it will not be run: chown root {shown}"));
     }
     if found.permissions().mode() & 0o022 != 0 {
-        return Err(format!("others may write {shown}, so it is not run: chmod go-w {shown}"));
+        return Err(format!("other users can write to {shown}, so it will not be run: chmod go-w {shown}"));
     }
     Ok(())
 }
@@ -95,8 +98,8 @@ fn others(folder: &Path) -> String {
     names.sort();
     names.truncate(NAMED);
     if names.is_empty() {
-        "it has no commands yet".to_owned()
+        "no commands are installed yet".to_owned()
     } else {
-        format!("it has {}", names.join(", "))
+        format!("available: {}", names.join(", "))
     }
 }

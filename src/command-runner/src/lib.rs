@@ -1,14 +1,15 @@
-//! Programs that root put into a folder, run on behalf of a process that may not run them itself.
+//! Runs programs that root installed in a directory, on behalf of a process that is not allowed to run them
+//! itself.
 //!
 //! ```text
-//! who wants it run ── order ──► elpis run-command: a process of its own for each, as a user of its own
-//!                  ◄─ ready ──  it may be run
-//!                  ─── go ────► it begins
-//!                  ◄─ exit ───  or it was killed after its time
+//! client ── request ─► elpis run-command: one process per request, under a dedicated user
+//!        ◄── ready ─── the program may be run
+//!        ──── go ────► the program starts
+//!        ◄── exit ──── or the program was killed after its time limit
 //! ```
 //!
-//! Nothing begins before `go`, and whoever only wants to know does not say it. So whoever asked knows, when the connection
-//! breaks, whether the program may have done its work.
+//! Nothing starts before `go`, and a client that only checks a program never sends it. If the connection
+//! breaks, the client therefore knows whether the program may have run.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -22,39 +23,39 @@ pub use serve::{Rules, serve};
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of an order and of an answer.
+/// Maximum size of a request or response, in bytes.
 const LONGEST: u64 = 1 << 20;
 
-/// What is to be run.
+/// A request to run a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Name of the program's file.
+    /// File name of the program.
     pub program: String,
-    /// What it is given.
+    /// Command-line arguments.
     pub arguments: Vec<String>,
-    /// Its standard input.
+    /// Data for standard input.
     pub input: String,
-    /// `ELPIS_IDEMPOTENCY_KEY`: the same when it is run again for the same.
+    /// `ELPIS_IDEMPOTENCY_KEY`: stays the same when the same request is retried.
     pub key: String,
-    /// `ELPIS_POSSIBLE_REPEAT`: it may have been run for this before.
+    /// `ELPIS_POSSIBLE_REPEAT`: whether the program may already have run for this request.
     pub is_repeat: bool,
 }
 
-/// What it begins at.
+/// The line that tells the runner to start the program.
 const GO: &str = "go\n";
 
-/// One a line.
+/// A response from the runner, sent as one line of JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Answer {
-    /// Nothing is run; why.
+    /// The program was not run, for this reason.
     Refused(String),
-    /// It can begin, and will be killed after so many seconds.
+    /// The program can start, and will be killed after this many seconds.
     Ready(u64),
-    /// With this code, and the end of what it said.
+    /// The program exited with this code. Includes the end of its output.
     Exit(i32, String),
-    /// By this signal.
+    /// The program was killed by this signal. Includes the end of its output.
     Killed(i32, String),
-    /// Its time was up, in seconds.
+    /// The program exceeded this time limit, in seconds. Includes the end of its output.
     Late(u64, String),
 }

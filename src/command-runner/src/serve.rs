@@ -1,4 +1,4 @@
-//! Runs one program for whoever is at the other end of a socket.
+//! Server that runs one program for the peer of a socket.
 
 use crate::find::program;
 use crate::{Answer, GO, LONGEST, Order};
@@ -17,37 +17,38 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// For each line to arrive.
+/// Timeout for reading each line from the client.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How often it looks whether the program has ended.
+/// Interval for polling whether the program has exited.
 const LOOK: Duration = Duration::from_millis(10);
-/// Bytes of its output that are kept, the last ones: they have to fit into the result of a message.
+/// Number of bytes kept from the end of the output. They must fit into the result of a notification.
 const KEPT: usize = 250;
-/// Whoever left the program's group may hold its output open.
+/// Time to wait for the output pipe to close. A process that left the program's process group can keep it
+/// open.
 const CLOSES: Duration = Duration::from_secs(1);
 
-/// What may be run, and for whom.
+/// Defines which programs may be run, and for whom.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// Where the programs are.
+    /// Directory that contains the programs.
     pub folder: PathBuf,
-    /// Users who may give orders, beside root and the one that this runs as.
+    /// Users who may send requests, in addition to root and the user of this process.
     pub users: Vec<u32>,
-    /// A program that runs for longer is killed.
+    /// Time limit after which a program is killed.
     pub limit: Duration,
 }
 
-/// Takes an order, carries it out, and answers.
+/// Reads one request, executes it and sends the response.
 ///
 /// # Errors
-/// When the other side may not give orders, gives none, or does not hear the answer.
+/// If the peer is not authorized or sends no valid request, or if the response cannot be sent.
 pub fn serve(mut stream: UnixStream, rules: &Rules) -> io::Result<()> {
     let me = nix::unistd::geteuid().as_raw();
     let peer = getsockopt(&stream, PeerCredentials)?.uid();
     if peer != 0 && peer != me && !rules.users.contains(&peer) {
         return Err(io::Error::new(
             ErrorKind::PermissionDenied,
-            format!("user {peer} may not have commands run"),
+            format!("user {peer} is not allowed to run commands"),
         ));
     }
     stream.set_read_timeout(Some(PATIENCE))?;
@@ -62,7 +63,7 @@ pub fn serve(mut stream: UnixStream, rules: &Rules) -> io::Result<()> {
     say(&mut stream, &Answer::Ready(rules.limit.as_secs()))?;
     line.clear();
     told.read_line(&mut line)?;
-    // Whoever only looked is gone.
+    // A client that only checks the program disconnects here.
     if line != GO {
         return Ok(());
     }
@@ -77,24 +78,24 @@ fn say(stream: &mut UnixStream, answer: &Answer) -> io::Result<()> {
     stream.write_all(&line)
 }
 
-/// Why it did not begin.
+/// Describes why the program could not be started.
 fn refusal(file: &Path, error: &io::Error) -> String {
     let shown = file.display();
     match error.raw_os_error().map(Errno::from_raw) {
         Some(Errno::ENOENT) => {
-            format!("{shown} cannot be started: there is no program of the name in its first line")
+            format!("cannot start {shown}: the interpreter in its first line does not exist")
         }
         Some(Errno::ENOEXEC) => {
-            format!("{shown} cannot be started: a script has to begin with #!/bin/sh or the like")
+            format!("cannot start {shown}: a script must begin with a line such as #!/bin/sh")
         }
         Some(Errno::EACCES) => {
-            format!("{shown} cannot be started: its user may not read or execute it; chmod 755 {shown}")
+            format!("cannot start {shown}: the runner's user may not read or execute it; chmod 755 {shown}")
         }
-        _ => format!("{shown} cannot be started: {error}"),
+        _ => format!("cannot start {shown}: {error}"),
     }
 }
 
-/// An error = it has not begun.
+/// Runs the program. An error means that it did not start.
 fn run(file: &Path, order: Order, limit: Duration) -> io::Result<Answer> {
     let (output, writer) = io::pipe()?;
     let mut command = Command::new(file);
@@ -103,7 +104,7 @@ fn run(file: &Path, order: Order, limit: Duration) -> io::Result<Answer> {
         .env_clear()
         .env("PATH", "/usr/local/bin:/usr/bin:/bin")
         .env("LANG", "C.UTF-8")
-        // Nobody else writes there.
+        // Use a home directory that no other user can write to.
         .env("HOME", "/")
         .env("ELPIS_IDEMPOTENCY_KEY", order.key)
         .env("ELPIS_POSSIBLE_REPEAT", if order.is_repeat { "1" } else { "0" })
@@ -114,16 +115,16 @@ fn run(file: &Path, order: Order, limit: Duration) -> io::Result<Answer> {
         .process_group(0);
     let begun = Instant::now();
     let mut child = command.spawn()?;
-    // It holds the other end of the output.
+    // `command` holds the write end of the output pipe.
     drop(command);
     let group = Pid::from_raw(i32::try_from(child.id()).map_err(io::Error::other)?);
     let (kept, closed) = keep(output);
     if let Some(mut stdin) = child.stdin.take() {
-        // A program need not read what it is told.
+        // The program is not required to read its input.
         thread::spawn(move || drop(stdin.write_all(order.input.as_bytes())));
     }
     let is_late = loop {
-        // It stays a zombie: its number, which is the group's, is nobody else's.
+        // Leave the process as a zombie, so that its PID, which is also the group ID, cannot be reused.
         let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
         match waitid(Id::Pid(group), look) {
             Ok(WaitStatus::StillAlive) | Err(Errno::EINTR) if begun.elapsed() < limit => thread::sleep(LOOK),
@@ -131,7 +132,7 @@ fn run(file: &Path, order: Order, limit: Duration) -> io::Result<Answer> {
             _ => break false,
         }
     };
-    // With what it left running.
+    // Also kill any processes that the program left running.
     let _ = killpg(group, Signal::SIGKILL);
     let status = child.wait()?;
     let _ = closed.recv_timeout(CLOSES);
@@ -143,7 +144,7 @@ fn run(file: &Path, order: Order, limit: Duration) -> io::Result<Answer> {
     })
 }
 
-/// PURE: the last lines, without one that has lost its begin.
+/// Joins the last lines of output into one line, dropping a first line that was truncated.
 fn in_one_line(kept: &[u8]) -> String {
     let text = String::from_utf8_lossy(kept);
     let whole = if kept.len() < KEPT { None } else { text.split_once('\n').map(|(_, rest)| rest) };
@@ -156,7 +157,7 @@ fn in_one_line(kept: &[u8]) -> String {
 
 type Kept = Arc<Mutex<VecDeque<u8>>>;
 
-/// Reads all, so that the program never waits, and keeps the end.
+/// Drains the output, so that the program never blocks on it, and keeps the tail.
 fn keep(mut output: io::PipeReader) -> (Kept, mpsc::Receiver<()>) {
     let kept = Kept::default();
     let (end, closed) = mpsc::sync_channel(1);

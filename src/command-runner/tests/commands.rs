@@ -1,5 +1,5 @@
-//! Real programs, run over a real socket.
-#![allow(clippy::unwrap_used)] // a failed step ends the test
+//! Tests that run real programs over a real socket.
+#![allow(clippy::unwrap_used)] // a failed setup step fails the test
 
 use elpis_command_runner::{Order, Ran, Rules, Runner, run, serve};
 use std::fs;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
 
-/// A folder of commands, and a socket that runs one for each connection, as systemd does.
+/// A commands directory, and a socket that starts one runner per connection, as systemd does.
 struct Node {
     dir: TempDir,
     runner: Runner,
@@ -68,22 +68,22 @@ async fn a_program_gets_its_arguments_and_nothing_of_ours() {
     let node = Node::new(Duration::from_secs(20));
     node.script("show", "#!/bin/sh\nprintf '[%s]' \"$@\"; cat; env | grep -v -e ^_ -e ^PWD -e ^SHLVL | sort | tr '\\n' ' '\nexit 3\n");
     let Ran::Exit(3, said) = node.run("show", &["a b", "$(id); `id` 'x\"", ""]).await else {
-        panic!("it ends with 3")
+        panic!("expected exit code 3")
     };
-    let whole = "show: exit code 3; it said: [a b][$(id); `id` 'x\"][]{\"version\":1}ELPIS_IDEMPOTENCY_KEY=north-1 \
-        ELPIS_POSSIBLE_REPEAT=0 HOME=/ LANG=C.UTF-8 PATH=/usr/local/bin:/usr/bin:/bin";
+    let whole = "show: exit code 3; output: [a b][$(id); `id` 'x\"][]{\"version\":1}ELPIS_IDEMPOTENCY_KEY=north-1 \
+     ELPIS_POSSIBLE_REPEAT=0 HOME=/ LANG=C.UTF-8 PATH=/usr/local/bin:/usr/bin:/bin";
     assert_eq!(said, whole);
 }
 
-/// Waits until the process whose number is in this file has ended.
+/// Waits until the process whose PID is in this file has exited.
 async fn ends(pid: &Path) {
     let pid = fs::read_to_string(pid).unwrap();
     let stat = format!("/proc/{}/stat", pid.trim());
-    // A zombie is whose parent it was.
+    // A zombie counts as exited: reaping it is up to its parent.
     let runs = || fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
     let begun = Instant::now();
     while runs() {
-        assert!(begun.elapsed() < Duration::from_secs(10), "{pid} runs still");
+        assert!(begun.elapsed() < Duration::from_secs(10), "process {pid} is still running");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -96,12 +96,12 @@ async fn a_program_that_hangs_is_killed_with_what_it_started() {
     node.script("hangs", &format!("{sleeper}wait\n"));
     let begun = Instant::now();
     let said = node.run("hangs", &[]).await;
-    assert_eq!(said, Ran::Unsure("hangs: killed, as it did not end within 1 s; it said: begun".to_owned()));
+    assert_eq!(said, Ran::Unsure("hangs: timed out after 1 s and was killed; output: begun".to_owned()));
     assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
     ends(&pid).await;
-    // So does what it leaves behind.
+    // Processes that a program leaves behind are killed too.
     node.script("leaves", &sleeper);
-    assert_eq!(node.run("leaves", &[]).await, Ran::Exit(0, "leaves: exit code 0; it said: begun".to_owned()));
+    assert_eq!(node.run("leaves", &[]).await, Ran::Exit(0, "leaves: exit code 0; output: begun".to_owned()));
     ends(&pid).await;
 }
 
@@ -109,35 +109,35 @@ async fn a_program_that_hangs_is_killed_with_what_it_started() {
 async fn output_without_end_is_cut_to_its_last_lines() {
     let node = Node::new(Duration::from_secs(20));
     node.script("talks", "#!/bin/sh\nseq 1 300000\necho the disk is full >&2\nexit 1\n");
-    let Ran::Exit(1, said) = node.run("talks", &[]).await else { panic!("it ends with 1") };
+    let Ran::Exit(1, said) = node.run("talks", &[]).await else { panic!("expected exit code 1") };
     assert!(said.ends_with("; 299999; 300000; the disk is full") && said.len() < 450, "{said}");
 }
 
 #[tokio::test]
 async fn only_what_its_owner_alone_writes_is_run() {
     let node = Node::new(Duration::from_secs(20));
-    assert!(node.refused("page").await.ends_with("it has no commands yet"));
+    assert!(node.refused("page").await.ends_with("no commands are installed yet"));
     let page = node.script("page", "#!/bin/sh\n");
     node.script("text-me", "#!/bin/sh\n");
     let why = node.refused("pgae").await;
-    assert!(why.contains("there is no command pgae in ") && why.ends_with("; it has page, text-me"), "{why}");
+    assert!(why.contains("command pgae not found in ") && why.ends_with("; available: page, text-me"), "{why}");
     for outside in ["../socket", "/bin/true", "..", ""] {
-        assert!(node.refused(outside).await.contains("is no name of a program"), "{outside}");
+        assert!(node.refused(outside).await.contains("is not a valid program name"), "{outside}");
     }
-    // Only root can give a file away.
+    // Only root can change the owner of a file.
     if nix::unistd::geteuid().is_root() {
         std::os::unix::fs::chown(&page, Some(12_345), None).unwrap();
-        assert!(node.refused("page").await.contains("is not root's, so it is not run: chown root /"));
+        assert!(node.refused("page").await.contains("is not owned by root, so it will not be run: chown root /"));
         std::os::unix::fs::chown(&page, Some(0), None).unwrap();
     }
     mode(&page, 0o775);
-    assert!(node.refused("page").await.starts_with("others may write "));
+    assert!(node.refused("page").await.starts_with("other users can write to "));
     mode(&page, 0o644);
     assert!(node.refused("page").await.contains("is not executable: chmod 755 /"));
     node.script("page", "#!/bin/nothing\n");
-    assert!(node.refused("page").await.contains("there is no program of the name in its first line"));
+    assert!(node.refused("page").await.contains("the interpreter in its first line does not exist"));
     node.script("page", "#!/bin/sh\n");
     assert_eq!(node.run("page", &[]).await, Ran::Exit(0, "page: exit code 0".to_owned()));
     mode(&node.dir.path().join("commands"), 0o777);
-    assert!(node.refused("page").await.starts_with("others may write "));
+    assert!(node.refused("page").await.starts_with("other users can write to "));
 }

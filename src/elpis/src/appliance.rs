@@ -1,4 +1,5 @@
-//! `elpis appliance …`: what the units of an appliance run. `elpis_appliance` decides, this does it.
+//! `elpis appliance …`: the commands that the appliance's systemd units run. `elpis_appliance` makes the
+//! decisions, and this module executes them.
 
 mod audit;
 mod commands;
@@ -37,28 +38,30 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// What is kept: name, keys, Raft log, spool, database.
+/// Directory of the persistent state: name, keys, Raft log, spool and database.
 pub(crate) const STATE: &str = "/var/lib/elpis";
 const IDENTITY: &str = "/var/lib/elpis/identity.json";
-/// Answers that the status screen and an installation write.
+/// Persisted boot configuration, written by the status screen and the installer.
 const ANSWERS: &str = "/var/lib/elpis/answers";
-/// Option of the console.
+/// Command-line option that passes the update URL to the console.
 const UPDATES: &str = "--updates";
-/// Settings of the units, made at each start.
+/// Environment file for the units, generated at every boot.
 const ENVIRONMENT: &str = "/run/elpis-setup/environment";
-/// Where chrony reads whom to ask, made at each start.
+/// chrony's sources file, generated at every boot.
 const TIME: &str = "/run/elpis-setup/time/elpis.sources";
-/// Where the journal goes, made at each start: what `elpis-log-forwarder` is started with; without it, it is not.
+/// Environment file with the log server for `elpis-log-forwarder`, generated at every boot. The unit does not
+/// start without it.
 const LOG_SERVER: &str = "/run/elpis-setup/log-server";
-/// What that unit says is wrong.
+/// File in which the log forwarder reports its current error.
 const LOG_TROUBLE: &str = "/run/elpis-log-forwarder/trouble";
-/// Settings of the network that hold until the next start.
+/// Directory for network configuration that lasts until the next boot.
 const NETWORKS: &str = "/run/systemd/network";
 const COMMAND_LINE: &str = "/proc/cmdline";
 const LOOK: Duration = Duration::from_millis(500);
-/// An address that was taken back is gone by then.
+/// Time within which a removed IP address disappears from its interface.
 const GOES: Duration = Duration::from_secs(10);
-/// An address is there long before, where there is one to be had.
+/// Uptime in milliseconds after which startup counts as slow. If an IP address is available, it is assigned
+/// long before this.
 const LONG_MS: i64 = 60_000;
 
 pub(crate) fn main(order: &Appliance) -> ExitCode {
@@ -89,7 +92,7 @@ pub(crate) fn main(order: &Appliance) -> ExitCode {
                         println!("{ordered}");
                         install::follow().await?;
                         if let Some(key) = unlock::shown() {
-                            println!("recovery key of the disk, write it down: {key}");
+                            println!("disk recovery key (write it down): {key}");
                         }
                         Ok(())
                     }
@@ -163,26 +166,26 @@ fn answers() -> Result<(Answers, Vec<String>)> {
     Ok(Answers::parse(&text))
 }
 
-/// Name, then address: nothing can start without either.
+/// Sets up the node name and then the IP address. All other units need both.
 async fn setup() -> Result<()> {
     make_folder(ENVIRONMENT)?;
     stick::take();
     let (first, wrong) = answers()?;
     for text in wrong {
-        eprintln!("elpis: answers: {text}");
+        eprintln!("elpis: boot configuration: {text}");
     }
     let before = started_at();
-    // Of an earlier run: the screen says that there is no address yet.
+    // Remove the file of an earlier run, so that the screen shows that there is no IP address yet.
     let _ = fs::remove_file(ENVIRONMENT);
     let identity = Identity::read_or_make(Path::new(IDENTITY), first.name.as_deref())?;
-    nix::unistd::sethostname(&identity.name).context("the host's name cannot be set")?;
-    // A disk to install on is not kept.
+    nix::unistd::sethostname(&identity.name).context("cannot set the hostname")?;
+    // The install target is not persisted, so read it from the USB drive.
     let install = first.install.or_else(stick::install);
     if let Some(choice) = install.filter(|_| !install::is_installed()) {
         return install::answered(&choice).await;
     }
     if let Err(error) = commands::provide() {
-        eprintln!("elpis: alerts can run no commands: {error:#}");
+        eprintln!("elpis: alert commands are unavailable: {error:#}");
     }
     make_folder(TIME)?;
     fs::write(TIME, time_sources(&first.ntp)).with_context(|| format!("cannot write {TIME}"))?;
@@ -195,10 +198,10 @@ async fn setup() -> Result<()> {
     }
     .with_context(|| format!("cannot write {LOG_SERVER}"))?;
     let mut set = None;
-    // One that was taken back stays for a moment.
+    // A removed IP address lingers for a moment.
     let (mut old, mut until) = (None, Instant::now());
     let (address, answers) = loop {
-        // A person may type one while DHCP gives none.
+        // Reload on every iteration: the user may enter an address while DHCP provides none.
         let answers = answers()?.0;
         if set != Some(answers.address) {
             if set_address(answers.address.as_ref())? {
@@ -221,13 +224,14 @@ async fn setup() -> Result<()> {
     Ok(())
 }
 
-/// The folder that a file is written into.
+/// Creates the parent directory of a file.
 fn make_folder(file: &str) -> Result<()> {
     let folder = Path::new(file).parent().unwrap_or(Path::new("/"));
-    fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))
+    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))
 }
 
-/// What the units are started with. `follow`: nobody chose the address, it may be another one later.
+/// Writes the environment file for the units. `follow` means that the address was not set explicitly and may
+/// change later.
 fn write_environment(name: &str, address: Ipv4Addr, follow: bool, answers: &Answers) -> Result<()> {
     make_folder(ENVIRONMENT)?;
     let option =
@@ -242,13 +246,14 @@ fn write_environment(name: &str, address: Ipv4Addr, follow: bool, answers: &Answ
     fs::write(ENVIRONMENT, text).with_context(|| format!("cannot write {ENVIRONMENT}"))
 }
 
-/// Tells the network; without an address, DHCP is asked. Whether one that stood before was changed or taken back.
+/// Configures the network with a static address, or with DHCP if there is none. Returns whether the network
+/// configuration was changed.
 fn set_address(wanted: Option<&Address>) -> Result<bool> {
     let path = Path::new(NETWORKS).join("40-answered.network");
     match wanted {
         Some(wanted) => {
-            let card = first_wired().context("there is no wired network card")?;
-            fs::create_dir_all(NETWORKS).with_context(|| format!("cannot make {NETWORKS}"))?;
+            let card = first_wired().context("no wired network interface found")?;
+            fs::create_dir_all(NETWORKS).with_context(|| format!("cannot create {NETWORKS}"))?;
             fs::write(&path, wanted.network_file(&card))
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
@@ -261,36 +266,37 @@ fn set_address(wanted: Option<&Address>) -> Result<bool> {
     Ok(true)
 }
 
-/// What the units were started with by this name.
+/// Returns a variable from the environment file that the units were started with.
 fn started_with(name: &str) -> Option<String> {
     let text = fs::read_to_string(ENVIRONMENT).ok()?;
     let mut lines = text.lines().filter_map(|line| line.split_once('='));
     lines.find_map(|(key, value)| (key == name).then(|| value.to_owned()))
 }
 
-/// The address that the units were started with; before, none.
+/// Returns the IP address that the units were started with, or `None` before setup has finished.
 fn started_at() -> Option<Ipv4Addr> {
     started_with("ELPIS_ADDRESS")?.parse().ok()
 }
 
-/// Whether this machine's units run its node: an appliance's, or the package's.
+/// Returns whether systemd units run this machine's node, either on an appliance or from the Debian package.
 pub(crate) fn runs_here() -> bool {
     Path::new(ENVIRONMENT).exists()
 }
 
-/// This machine gives its own cluster of one up, where it has one, and joins another.
+/// Joins another cluster, abandoning this machine's single-node cluster if it has one.
 pub(crate) async fn join_cluster(address: &str, words: &[String], confirm: Option<&str>) -> Result<String> {
     let join = Join { address: address.to_owned(), words: words.join(" ") };
     join::order(&Cluster::of_machine(), &join, confirm).await
 }
 
-/// Where this machine was told to fetch newer images from.
+/// Returns the configured URL for update images.
 pub(crate) fn updates() -> Option<String> {
     let place = started_with("ELPIS_UPDATES")?;
     Some(place.strip_prefix(UPDATES)?.trim().to_owned())
 }
 
-/// That address, or where the machine is by now: who gives addresses may have given another one.
+/// Returns the address that the units were started with, or the current one if DHCP has since assigned
+/// another.
 fn own_address() -> Option<Ipv4Addr> {
     let started_at = started_at()?;
     let stays = addresses().contains(&started_at);
@@ -304,7 +310,7 @@ async fn health() -> Result<()> {
     if matches!(level, Level::Bad | Level::Starting) {
         bail!("{text}");
     }
-    node.api(Method::GET, "/api/v1/agents", None).await.context("the console")?;
+    node.api(Method::GET, "/api/v1/agents", None).await.context("cannot query the console")?;
     println!("{text}");
     Ok(())
 }
@@ -326,7 +332,7 @@ fn facts() -> Facts {
     Facts {
         version: update::version().unwrap_or_else(|_| env!("CARGO_PKG_VERSION").to_owned()),
         name,
-        // systemd is asked only when it takes long.
+        // Only query systemd if startup is slow.
         failed: if address.is_none() && elpis_node_api::boottime_ms() > LONG_MS {
             tools::failed_unit()
         } else {
@@ -334,7 +340,7 @@ fn facts() -> Facts {
         },
         address,
         live: !install::is_installed(),
-        // Without it, nothing of before is there, and nothing may start.
+        // Without the state partition, all earlier data is missing and no service may start.
         state_missing: install::is_installed()
             && !is_kept(&mounts, Path::new(STATE))
             && !unlock::mounts_soon(),

@@ -1,4 +1,4 @@
-//! One connection after the other: what the journal holds beyond the last sure position goes out.
+//! Connection loop: forwards the journal from the last confirmed position, and reconnects after a failure.
 
 use crate::Error;
 use crate::position::Positions;
@@ -21,51 +21,54 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::codec::{FramedRead, LinesCodec, LinesCodecError};
 use tokio_util::sync::CancellationToken;
 
-/// Until the connection stands, its handshake included.
+/// Timeout for connecting, including the TLS handshake.
 const CONNECT: Duration = Duration::from_secs(20);
-/// Bytes that wait in the kernel, about: less than what is written at once, so that they are gone when that was taken.
+/// Approximate size of the kernel's send buffer, in bytes. It is smaller than a batch, so earlier data has
+/// left the buffer once a batch has been accepted.
 const QUEUE: usize = 32 << 10;
-/// Bytes that are written at once, about; and the longest line of the journal, in JSON.
+/// Approximate number of bytes per write, and the maximum length of a journal entry in JSON.
 const BATCH: usize = 64 << 10;
 const LINE: usize = 1 << 20;
-/// Fields that a record is made of.
+/// Journal fields that a record is built from.
 const FIELDS: &str =
     "MESSAGE,PRIORITY,SYSLOG_FACILITY,SYSLOG_IDENTIFIER,SYSLOG_PID,_PID,_COMM,_HOSTNAME,_SYSTEMD_UNIT";
-/// The kept position begins with its version.
+/// Version prefix of the stored position.
 const VERSION: &str = "1 ";
 
-/// What is sent where.
+/// Configuration of the forwarder.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Who takes it.
+    /// The log server.
     pub server: Server,
-    /// Folder for the position in the journal.
+    /// Directory in which the journal position is stored.
     pub data: PathBuf,
-    /// File that says what is wrong while nothing gets out; there is none while all is well.
+    /// File that holds the current error while forwarding fails. It does not exist otherwise.
     pub trouble: PathBuf,
     /// Program that reads the journal.
     pub journalctl: PathBuf,
-    /// Authorities that the machine trusts, PEM.
+    /// PEM file with the CA certificates that the machine trusts.
     pub authorities: PathBuf,
-    /// Its times; tests are in a hurry.
+    /// Timeouts and intervals, which tests shorten.
     pub pace: Pace,
 }
 
-/// Times of a forwarder.
+/// Timeouts and intervals of the forwarder.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Until the other side takes what is written, and until the kernel gives up what it does not acknowledge.
+    /// Timeout for a write, and the time after which the kernel drops a connection with unacknowledged data.
     pub taken: Duration,
-    /// What was handed to a connection so long ago has arrived, or the connection would have broken: longer than `taken`.
+    /// Time after which written data counts as delivered, because the connection would otherwise have failed.
+    /// Must exceed `write_timeout`.
     pub sure: Duration,
-    /// The other side closed so long after the last record: it had read all of it, else its kernel would have said so.
+    /// If the server closes the connection at least this long after the last record, it has read everything.
+    /// Otherwise its kernel would have reset the connection.
     pub quiet: Duration,
-    /// How often the position is written down.
+    /// Interval for saving the position.
     pub keep: Duration,
-    /// Pauses after a failure: doubled from the first to the last.
+    /// Initial delay after a failure. It doubles up to `max_backoff`.
     pub first: Duration,
     pub last: Duration,
-    /// Trouble that is over sooner is not shown on the screen.
+    /// Time for which a failure must persist before it is shown on the screen.
     pub lasts: Duration,
 }
 
@@ -80,7 +83,7 @@ const PACE: Pace = Pace {
 };
 
 impl Config {
-    /// As Debian has it.
+    /// Creates a configuration with the default paths of Debian.
     #[must_use]
     pub fn new(server: Server, data: PathBuf, trouble: PathBuf) -> Config {
         Config {
@@ -94,10 +97,11 @@ impl Config {
     }
 }
 
-/// Sends until the token is cancelled. What cannot be sent stays in the journal, and is sent when it can.
+/// Forwards the journal until the token is cancelled. Entries that cannot be sent stay in the journal and are
+/// sent later.
 ///
 /// # Errors
-/// TLS cannot be set up at all.
+/// If the TLS configuration cannot be created.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     let pace = config.pace;
     let mut trouble = Trouble::new(config.trouble.clone(), pace.lasts);
@@ -120,7 +124,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
         };
         let ended = match connected {
             Ok(stream) => {
-                status::say(format!("sends the journal to {}", forwarder.config.server));
+                status::say(format!("forwarding the journal to {}", forwarder.config.server));
                 tokio::select! {
                     () = stop.cancelled() => break,
                     ended = forwarder.send(stream) => ended,
@@ -130,7 +134,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
         };
         forwarder.give_up();
         forwarder.trouble.say(&ended);
-        status::say(format!("cannot send the journal: {ended}"));
+        status::say(format!("cannot forward the journal: {ended}"));
         pause = if forwarder.trouble.is_new() { pace.first } else { (pause * 2).min(pace.last) };
         tokio::select! {
             () = stop.cancelled() => break,
@@ -154,7 +158,7 @@ async fn connect(
         SockRef::from(&stream).set_send_buffer_size(QUEUE)?;
         connector.connect(name, stream).await
     });
-    let late = || failed(format!("no connection within {} s", CONNECT.as_secs()));
+    let late = || failed(format!("connection timed out after {} s", CONNECT.as_secs()));
     connected.await.map_err(|_| late())?.map_err(|error| failed(error.to_string()))
 }
 
@@ -163,7 +167,7 @@ struct Forwarder {
     positions: Positions,
     trouble: Trouble,
     began: Instant,
-    /// The position as it was written down last, and why it could not be.
+    /// The last saved position, and the last error from saving it.
     written: Option<String>,
     unwritten: String,
 }
@@ -173,7 +177,7 @@ impl Forwarder {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// The answer is what broke.
+    /// Forwards the journal over one connection, and returns the error that ended it.
     async fn send(&mut self, stream: TlsStream<TcpStream>) -> Error {
         let server = self.config.server.to_string();
         let broke = |why: String| Error::Server { server: server.clone(), why };
@@ -183,18 +187,18 @@ impl Forwarder {
             Ok(journal) => journal,
             Err(error) => return error,
         };
-        tracing::info!(server, "the journal goes to the log server");
+        tracing::info!(server, "forwarding the journal to the log server");
         let (mut answers, mut out) = tokio::io::split(stream);
         let (mut keep, mut unasked, mut last) = (interval(keep), [0; 1024], Instant::now());
         loop {
             tokio::select! {
-                // That a connection broke comes before anything counts that it was given.
+                // Detect a broken connection before any data written to it is counted as delivered.
                 biased;
-                // A log server says nothing; that it is gone is heard here.
+                // A log server sends no data, so reading only serves to detect a closed connection.
                 read = answers.read(&mut unasked) => {
                     let closed = match read {
-                        Ok(0) => "it closed the connection".to_owned(),
-                        Err(error) if error.kind() == ErrorKind::UnexpectedEof => "it closed the connection".to_owned(),
+                        Ok(0) => "connection closed by the server".to_owned(),
+                        Err(error) if error.kind() == ErrorKind::UnexpectedEof => "connection closed by the server".to_owned(),
                         Ok(_) => continue,
                         Err(error) => return broke(error.to_string()),
                     };
@@ -216,7 +220,7 @@ impl Forwarder {
                     match written.await {
                         Ok(Ok(())) => {}
                         Ok(Err(error)) => return broke(error.to_string()),
-                        Err(_) => return broke(format!("it takes nothing for {} s", taken.as_secs())),
+                        Err(_) => return broke(format!("no data was accepted for {} s", taken.as_secs())),
                     }
                     last = Instant::now();
                     let now = self.now_ms();
@@ -226,14 +230,15 @@ impl Forwarder {
         }
     }
 
-    /// The connection is over. Since when is not known: what was not sure while it lived counts for nothing.
+    /// Handles the end of a connection. The time of the failure is unknown, so all positions that were not
+    /// yet confirmed are discarded.
     fn give_up(&mut self) {
         self.positions.broken();
         self.settle();
     }
 
-    /// Writes the sure position down. That it moves shows that records get out; where it cannot be written they do all the
-    /// same.
+    /// Saves the confirmed position. An advancing position shows that records are being delivered. Forwarding
+    /// continues even if the position cannot be saved.
     fn settle(&mut self) {
         let now = self.now_ms();
         let safe = self.positions.safe(now).map(str::to_owned);
@@ -248,7 +253,7 @@ impl Forwarder {
             Err(error) => {
                 let why = format!("cannot write {}: {error}", file.display());
                 if self.unwritten != why {
-                    tracing::warn!("{why}; the log goes out, and some of it again after a restart");
+                    tracing::warn!("{why}; forwarding continues, but some entries will be resent after a restart");
                     self.unwritten = why;
                 }
             }
@@ -257,29 +262,29 @@ impl Forwarder {
     }
 }
 
-/// The kept position; none of another version, nor one that is no cursor.
+/// Reads the stored position. Returns `None` if it is missing, has another version or is not a cursor.
 fn kept(folder: &Path) -> Option<String> {
     let text = std::fs::read_to_string(folder.join("position")).ok()?;
     let cursor = text.strip_prefix(VERSION)?.trim();
     (!cursor.is_empty() && !cursor.contains(char::is_whitespace)).then(|| cursor.to_owned())
 }
 
-/// Records that go out together.
+/// Records that are sent in one write.
 struct Batch {
     frames: Vec<u8>,
-    /// Of the last one.
+    /// Cursor of the last record.
     cursor: String,
 }
 
-/// `journalctl` that follows the journal. Ends with its drop.
+/// A `journalctl` process that follows the journal. It is killed on drop.
 struct Journal {
     _program: Child,
     lines: FramedRead<ChildStdout, LinesCodec>,
 }
 
 impl Journal {
-    /// From the cursor's own entry on, which is sent twice: behind it the first would be left out where it is gone. Without
-    /// one, all that there is.
+    /// Starts reading at the cursor's own entry, which is therefore sent twice. Starting after the cursor
+    /// would skip an entry if the cursor's entry no longer exists. Without a cursor, reads the whole journal.
     fn open(program: &Path, after: Option<&str>) -> Result<Journal, Error> {
         let from = after.map(|cursor| format!("--cursor={cursor}"));
         let started = Command::new(program)
@@ -292,14 +297,15 @@ impl Journal {
             .spawn();
         let failed = |why: &str| Error::Journal(format!("cannot run {}: {why}", program.display()));
         let mut program = started.map_err(|error| failed(&error.to_string()))?;
-        let output = program.stdout.take().ok_or_else(|| failed("it has no output"))?;
+        let output = program.stdout.take().ok_or_else(|| failed("its output is not available"))?;
         Ok(Journal {
             _program: program,
             lines: FramedRead::new(output, LinesCodec::new_with_max_length(LINE)),
         })
     }
 
-    /// At least one record, and those that are there. May be given up at any point: nothing is taken before it waits.
+    /// Waits for one record and returns it together with any others that are ready. Cancel-safe: nothing is
+    /// consumed before the only await point.
     async fn batch(&mut self) -> Result<Batch, Error> {
         let mut batch: Option<Batch> = None;
         loop {
@@ -314,17 +320,17 @@ impl Journal {
             let line = match line {
                 Some(Ok(line)) => line,
                 Some(Err(LinesCodecError::MaxLineLengthExceeded)) => {
-                    tracing::warn!("an entry of the journal with more than {LINE} bytes was left out");
-                    // The reader says once that it is at an end, after an error of its lines.
+                    tracing::warn!("skipped a journal entry larger than {LINE} bytes");
+                    // After a codec error, the reader yields one spurious end of stream.
                     let _ = self.lines.next().now_or_never();
                     continue;
                 }
                 Some(Err(LinesCodecError::Io(error))) => return Err(Error::Journal(error.to_string())),
                 None if batch.is_some() => break,
-                None => return Err(Error::Journal("journalctl ended".to_owned())),
+                None => return Err(Error::Journal("journalctl exited".to_owned())),
             };
             let Some(record) = read(&line) else {
-                tracing::warn!("a line of journalctl is no entry, and was left out");
+                tracing::warn!("skipped a line from journalctl that is not a journal entry");
                 continue;
             };
             match &mut batch {
@@ -335,17 +341,18 @@ impl Journal {
                 None => batch = Some(Batch { frames: record.frame, cursor: record.cursor }),
             }
         }
-        batch.ok_or_else(|| Error::Journal("journalctl ended".to_owned()))
+        batch.ok_or_else(|| Error::Journal("journalctl exited".to_owned()))
     }
 }
 
-/// Failures since records surely got out: logged when they are new, shown when they last.
+/// Tracks failures since the last confirmed delivery. New errors are logged, and persistent ones are shown on
+/// the screen.
 struct Trouble {
     file: PathBuf,
     lasts: Duration,
     since: Option<(Instant, jiff::Timestamp)>,
     said: String,
-    /// On the screen, perhaps since an earlier run.
+    /// Whether an error is shown on the screen, possibly from an earlier run.
     shown: bool,
     count: u32,
 }
@@ -364,7 +371,7 @@ impl Trouble {
         self.count = self.count.saturating_add(1);
         let text = error.to_string();
         if self.said != text {
-            tracing::warn!("{text}; tried again, and nothing is lost while the journal has room");
+            tracing::warn!("{text}; retrying, and nothing is lost while the journal has free space");
             self.said = text;
         }
         if self.since().0.elapsed() >= self.lasts {
@@ -378,7 +385,7 @@ impl Trouble {
 
     fn show(&mut self, error: &Error) {
         let at = self.since().1.strftime("%Y-%m-%d %H:%M UTC");
-        let text = format!("no log has surely gone out since {at}: {error}");
+        let text = format!("no confirmed log delivery since {at}: {error}");
         match write_whole(&self.file, text.as_bytes(), 0o644) {
             Ok(()) => self.shown = true,
             Err(error) => tracing::warn!(%error, "cannot write {}", self.file.display()),
@@ -387,7 +394,7 @@ impl Trouble {
 
     fn over(&mut self) {
         if self.since.take().is_some() {
-            tracing::info!("the log server takes the journal again");
+            tracing::info!("the log server is accepting the journal again");
         }
         self.said.clear();
         self.count = 0;

@@ -1,7 +1,7 @@
-//! The machine's journal goes out to a log server: records of syslog (RFC 5424) over TLS (RFC 5425).
+//! Forwards the machine's journal to a log server as syslog records (RFC 5424) over TLS (RFC 5425).
 //!
-//! The server acknowledges nothing in that protocol. What a broken connection may have swallowed is sent again: a record
-//! may come twice, and none is left out that the journal still holds.
+//! The protocol has no acknowledgements, so anything that a broken connection may have lost is resent. A
+//! record may arrive twice, but none is skipped while it is still in the journal.
 
 mod forward;
 mod position;
@@ -11,26 +11,26 @@ mod tls;
 pub use forward::{Config, Pace, run};
 pub use tls::Server;
 
-/// Why nothing can be sent.
+/// Reason why the journal cannot be forwarded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The log server is not reached, or refused.
-    #[error("the log server {server}: {why}")]
+    /// The log server is unreachable or rejected the connection.
+    #[error("log server {server}: {why}")]
     Server {
         /// Host and port.
         server: String,
-        /// What happened.
+        /// Description of the failure.
         why: String,
     },
-    /// A file of this machine.
+    /// A local file operation failed.
     #[error("{what}: {error}")]
     File {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// What the system said.
+        /// The underlying I/O error.
         error: std::io::Error,
     },
-    /// The journal is not read.
-    #[error("the journal: {0}")]
+    /// The journal cannot be read.
+    #[error("journal: {0}")]
     Journal(String),
 }

@@ -1,27 +1,29 @@
-//! PURE: how far the journal has surely been sent. Times are milliseconds of one clock.
+//! Tracks up to which position the journal is known to be delivered. Performs no I/O. All times are
+//! milliseconds on the same clock.
 
 use std::collections::VecDeque;
 
-/// Positions are no closer together.
+/// Minimum time between two tracked positions, in milliseconds.
 const APART_MS: u64 = 1000;
 
-/// Positions in the journal of one connection.
+/// Journal positions of one connection.
 #[derive(Debug)]
 pub(crate) struct Positions {
-    /// Cursors, and when the last of them had been sent at the latest; oldest first, those of `sure_ms` at most.
+    /// Unconfirmed cursors, each with the latest time at which it can have been sent. Ordered oldest first,
+    /// and covers at most `confirm_after_ms`.
     sent: VecDeque<(u64, String)>,
     safe: Option<String>,
-    /// What was handed over so long ago has arrived, or the connection would have broken.
+    /// Time after which written data counts as delivered, because the connection would otherwise have failed.
     sure_ms: u64,
 }
 
 impl Positions {
-    /// As kept from before.
+    /// Creates a tracker that starts at the stored position.
     pub(crate) fn from(safe: Option<String>, sure_ms: u64) -> Positions {
         Positions { sent: VecDeque::new(), safe, sure_ms }
     }
 
-    /// All up to this cursor has been handed to the connection.
+    /// Records that everything up to this cursor has been written to the connection.
     pub(crate) fn sent(&mut self, now_ms: u64, cursor: String) {
         match self.sent.back_mut() {
             Some((until, last)) if now_ms < *until => *last = cursor,
@@ -29,7 +31,7 @@ impl Positions {
         }
     }
 
-    /// Where to go on after a break, and what may be kept.
+    /// Returns the confirmed position, which is safe to store and to resume from after a failure.
     pub(crate) fn safe(&mut self, now_ms: u64) -> Option<&str> {
         while self.sent.front().is_some_and(|(at, _)| at + self.sure_ms <= now_ms) {
             self.safe = self.sent.pop_front().map(|(_, cursor)| cursor);
@@ -37,7 +39,8 @@ impl Positions {
         self.safe.as_deref()
     }
 
-    /// The other side took all of it and said so: it closed in order, some time after the last of it.
+    /// Confirms everything sent. Called when the server closed the connection cleanly, some time after the
+    /// last record.
     pub(crate) fn taken(&mut self) {
         if let Some((_, cursor)) = self.sent.pop_back() {
             self.safe = Some(cursor);
@@ -45,7 +48,7 @@ impl Positions {
         self.sent.clear();
     }
 
-    /// The connection broke: what is not sure counts for nothing.
+    /// Discards the unconfirmed positions after the connection broke.
     pub(crate) fn broken(&mut self) {
         self.sent.clear();
     }
@@ -67,7 +70,7 @@ mod tests {
         assert_eq!(positions.safe(SURE_MS + 1000), Some("b"));
         assert_eq!(positions.safe(SURE_MS + 2000), Some("c"));
         positions.broken();
-        assert_eq!(positions.safe(u64::MAX), Some("c"), "d may be lost: it is sent again");
+        assert_eq!(positions.safe(u64::MAX), Some("c"), "d may have been lost, so it is resent");
         positions.sent(0, "d".into());
         positions.taken();
         assert_eq!(positions.safe(0), Some("d"));

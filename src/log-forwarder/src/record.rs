@@ -1,24 +1,26 @@
-//! PURE: an entry of the journal, as `journalctl --output=json` writes it, becomes a record of syslog in its frame.
+//! Converts a journal entry, as written by `journalctl --output=json`, to a framed syslog record. Performs no
+//! I/O.
 
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-/// Longest message in bytes: what log servers take without being told. A longer one is cut, and ends in `…`.
+/// Maximum message length in bytes, which log servers accept by default. A longer message is truncated and
+/// ends in `…`.
 const MESSAGE_MOST: usize = 8000;
-/// Of an entry that names none: informational, of a service.
+/// Defaults for an entry that specifies neither: priority informational, facility daemon.
 const PRIORITY: u8 = 6;
 const FACILITY: u8 = 3;
 
-/// An entry that can be sent.
+/// A journal entry that is ready to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// Where the journal goes on after it.
+    /// Journal cursor from which to resume after this entry.
     pub(crate) cursor: String,
-    /// The record with its length before it (RFC 5425, 4.3).
+    /// The record, prefixed with its length (RFC 5425, section 4.3).
     pub(crate) frame: Vec<u8>,
 }
 
-/// Reads one line. `None` = it is no entry.
+/// Parses one line. Returns `None` if it is not a journal entry.
 pub(crate) fn read(line: &str) -> Option<Record> {
     let Ok(Value::Object(entry)) = serde_json::from_str(line) else { return None };
     let cursor = entry.get("__CURSOR")?.as_str()?.to_owned();
@@ -41,7 +43,8 @@ pub(crate) fn read(line: &str) -> Option<Record> {
     Some(Record { cursor, frame: format!("{} {record}", record.len()).into_bytes() })
 }
 
-/// Services of Elpis are one program: their units tell them apart.
+/// Returns the syslog application name. All Elpis services share one binary, so they are identified by their
+/// unit.
 fn sender(entry: &Map<String, Value>) -> String {
     let unit = field(entry, "_SYSTEMD_UNIT");
     match unit.strip_suffix(".service") {
@@ -53,8 +56,8 @@ fn sender(entry: &Map<String, Value>) -> String {
     }
 }
 
-/// The text of a field: bytes that are no text come as a list of numbers, a field that is there twice as a
-/// list of either.
+/// Returns the text of a field. journalctl encodes non-text data as an array of bytes, and a repeated field
+/// as an array of strings or byte arrays.
 fn field(entry: &Map<String, Value>, name: &str) -> String {
     entry.get(name).map(text).unwrap_or_default()
 }
@@ -74,7 +77,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Printable ASCII without spaces, as the header's fields have to be.
+/// Formats a header field, which must be printable ASCII without spaces.
 fn word(text: &str, most: usize) -> String {
     let word: String = text.chars().take(most).map(|c| if c.is_ascii_graphic() { c } else { '_' }).collect();
     if word.is_empty() { "-".to_owned() } else { word }
@@ -116,7 +119,8 @@ mod tests {
     #[test]
     fn what_is_odd_does_no_harm() {
         let line = |rest: &str| format!(r#"{{"__CURSOR":"c","__REALTIME_TIMESTAMP":"0",{rest}}}"#);
-        // Out of range, bytes, a field twice, none, spaces in a name, an end of a line, a null.
+        // Covers out-of-range values, raw bytes, a repeated field, a null field, spaces in a name, a newline
+        // and a NUL character.
         let bytes = framed(&line(r#""PRIORITY":"9","SYSLOG_FACILITY":"x","MESSAGE":[104,255,105]"#));
         assert_eq!(bytes, "<30>1 1970-01-01T00:00:00.000000Z - - - - - \u{feff}h\u{fffd}i");
         assert!(framed(&line(r#""MESSAGE":["first","second"]"#)).ends_with("\u{feff}first"));

@@ -1,4 +1,4 @@
-//! Whom the log is given to: a server whose certificate is of a known authority, or is one certain certificate.
+//! Authenticates the log server, either by a trusted CA or by a pinned certificate.
 
 use crate::Error;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -11,12 +11,12 @@ use std::sync::Arc;
 /// A log server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Name or address.
+    /// Host name or IP address.
     pub host: String,
-    /// TCP port; 6514 by RFC 5425.
+    /// TCP port. RFC 5425 specifies 6514.
     pub port: u16,
-    /// SHA-256 of its certificate, 64 small hex digits: it and no other, whoever signed it. `None` = an authority that the
-    /// machine knows has signed it for this host.
+    /// SHA-256 fingerprint of the only accepted certificate, as 64 lowercase hex digits; its issuer is
+    /// ignored. If `None`, the certificate must be issued for this host by a CA that the machine trusts.
     pub sha256: Option<String>,
 }
 
@@ -26,7 +26,8 @@ impl std::fmt::Display for Server {
     }
 }
 
-/// `authorities`: certificates that the machine trusts, PEM.
+/// Creates the TLS client configuration. `ca_file` is a PEM file with the certificates that the machine
+/// trusts.
 pub(crate) fn config(server: &Server, authorities: &Path) -> Result<Arc<ClientConfig>, Error> {
     let config = match server.sha256.clone() {
         Some(sha256) => client::that(Verifier::by(move |certificate| {
@@ -35,7 +36,7 @@ pub(crate) fn config(server: &Server, authorities: &Path) -> Result<Arc<ClientCo
             match found == sha256 {
                 true => Ok(()),
                 false => Err(rustls::Error::General(format!(
-                    "its certificate is another one than was named: its SHA-256 is {found}"
+                    "the certificate does not match the pinned fingerprint: its SHA-256 is {found}"
                 ))),
             }
         })),

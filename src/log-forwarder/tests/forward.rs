@@ -1,5 +1,5 @@
-//! Records over real connections, from a program that stands in for journalctl.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed set-up step is a failed test
+//! Tests that forward records over real connections, from a fake journalctl.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed setup step fails the test
 
 use elpis_log_forwarder::{Config, Pace, Server, run};
 use rcgen::CertifiedKey;
@@ -23,7 +23,7 @@ const SOON: Duration = Duration::from_secs(20);
 const fn ms(number: u64) -> Duration {
     Duration::from_millis(number)
 }
-/// Nothing becomes sure by time alone.
+/// Timing under which no position is confirmed by elapsed time alone.
 const SLOW: Pace = Pace {
     taken: SOON,
     sure: Duration::from_secs(3600),
@@ -33,7 +33,7 @@ const SLOW: Pace = Pace {
     last: ms(50),
     lasts: Duration::from_secs(3600),
 };
-/// Begins with the cursor's own entry, as journalctl does, and follows for ever.
+/// Fake journalctl. Like the real one, it starts at the cursor's own entry and then follows forever.
 const JOURNALCTL: &str = r#"#!/bin/sh
 for option in "$@"; do
   case $option in --cursor=*) from=${option#*=} ;; esac
@@ -52,7 +52,7 @@ struct World {
 }
 
 impl World {
-    /// A journal of so many entries, and a log server on the loopback.
+    /// Creates a journal with this many entries, and a log server on the loopback interface.
     async fn new(entries: usize) -> World {
         let folder = tempfile::tempdir().unwrap();
         let mut journal = String::new();
@@ -102,14 +102,14 @@ impl World {
     }
 
     async fn accept(&self) -> std::io::Result<TlsStream<TcpStream>> {
-        let (stream, _) = timeout(SOON, self.listener.accept()).await.expect("nobody connects")?;
-        timeout(SOON, self.acceptor.accept(stream)).await.expect("no handshake")
+        let (stream, _) = timeout(SOON, self.listener.accept()).await.expect("the forwarder did not connect")?;
+        timeout(SOON, self.acceptor.accept(stream)).await.expect("the TLS handshake timed out")
     }
 
     async fn until(&self, what: &str, good: impl Fn(&World) -> bool) {
         let begin = Instant::now();
         while !good(self) {
-            assert!(begin.elapsed() < SOON, "not: {what}");
+            assert!(begin.elapsed() < SOON, "timed out waiting until {what}");
             sleep(ms(10)).await;
         }
     }
@@ -128,13 +128,13 @@ impl World {
     }
 }
 
-/// Messages of the frames, until there are so many.
+/// Reads `count` frames and returns their messages.
 async fn messages(stream: &mut TlsStream<TcpStream>, count: usize) -> Vec<String> {
     let mut found = Vec::new();
     while found.len() < count {
         let mut length = Vec::new();
         loop {
-            let byte = timeout(SOON, stream.read_u8()).await.expect("nothing comes").unwrap();
+            let byte = timeout(SOON, stream.read_u8()).await.expect("no record arrived").unwrap();
             match byte {
                 b' ' => break,
                 digit => length.push(digit),
@@ -142,14 +142,15 @@ async fn messages(stream: &mut TlsStream<TcpStream>, count: usize) -> Vec<String
         }
         let length: usize = String::from_utf8(length).unwrap().parse().unwrap();
         let mut record = vec![0; length];
-        timeout(SOON, stream.read_exact(&mut record)).await.expect("half a record").unwrap();
+        timeout(SOON, stream.read_exact(&mut record)).await.expect("the record is incomplete").unwrap();
         let record = String::from_utf8(record).unwrap();
         found.push(record.split_once('\u{feff}').unwrap().1.to_owned());
     }
     found
 }
 
-/// Closes in order and is sent the journal again, until that begins with its last entry of 100: what is before is sure.
+/// Closes the connection cleanly and accepts the next one, until the forwarder resumes at the last of 100
+/// entries. This shows that all earlier entries are confirmed.
 async fn begins_with_the_last(world: &World, mut stream: TlsStream<TcpStream>) {
     let mut held = ms(100);
     loop {
@@ -161,7 +162,7 @@ async fn begins_with_the_last(world: &World, mut stream: TlsStream<TcpStream>) {
         }
         messages(&mut stream, 99).await;
         held *= 2;
-        assert!(held < SOON, "it never becomes sure");
+        assert!(held < SOON, "the position was never confirmed");
     }
 }
 
@@ -174,7 +175,8 @@ async fn the_whole_journal_arrives_in_order_and_again_after_a_break() {
     let begun = messages(&mut first, 1200).await;
     assert!(begun.iter().enumerate().all(|(n, text)| *text == format!("entry {n}.")));
     drop(first);
-    // What the broken connection had taken is sure nowhere: all comes, and once more what came before.
+    // Nothing on the broken connection was confirmed, so all entries arrive, including those that were
+    // already sent.
     let mut second = world.accept().await.unwrap();
     let all: Vec<String> = messages(&mut second, 5000).await;
     assert_eq!((all[0].as_str(), all.iter().collect::<BTreeSet<_>>().len()), ("entry 0.", 5000));
@@ -186,20 +188,20 @@ async fn the_whole_journal_arrives_in_order_and_again_after_a_break() {
 async fn it_goes_on_where_it_was_and_only_to_whom_it_knows() {
     let mut world = World::new(100).await;
     std::fs::write(world.folder.path().join("position"), "1 c89;\n").unwrap();
-    // Vouched for by an authority that the machine knows, for this host.
+    // The certificate is issued for this host by a trusted CA.
     let forwarder = world.begin();
     let mut stream = world.accept().await.unwrap();
     assert_eq!(messages(&mut stream, 11).await.first().map(String::as_str), Some("entry 89."));
     world.end(forwarder).await;
     assert_eq!(world.kept().as_deref(), Some("1 c89;\n"));
-    // For another host, and another certificate than was named.
+    // Reject a certificate for another host, and one that does not match the pinned fingerprint.
     for (host, sha256) in [("127.0.0.1", None), ("localhost", Some("00".repeat(32)))] {
         world.stop = CancellationToken::new();
         (world.config.server.host, world.config.server.sha256) = (host.to_owned(), sha256);
         let forwarder = world.begin();
         let refused = match world.accept().await {
-            // With TLS 1.3 a client that refuses says so behind the handshake.
-            Ok(mut stream) => timeout(SOON, stream.read_u8()).await.expect("it stays").is_err(),
+            // With TLS 1.3, the client's rejection arrives after the handshake.
+            Ok(mut stream) => timeout(SOON, stream.read_u8()).await.expect("the connection stayed open").is_err(),
             Err(_) => true,
         };
         assert!(refused, "{host}");
@@ -237,25 +239,25 @@ async fn trouble_that_lasts_is_shown_until_records_surely_get_out() {
     let mut world = World::new(10).await;
     world.config.pace = Pace { lasts: ms(200), sure: ms(300), ..SLOW };
     let forwarder = world.begin();
-    // It takes connections and what comes first, and closes: nothing gets out.
+    // The server accepts each connection, reads the first record and closes, so no delivery is confirmed.
     let begin = Instant::now();
     let mut tries = 0;
     while world.trouble().is_none() {
-        assert!(begin.elapsed() < SOON, "nothing is shown");
+        assert!(begin.elapsed() < SOON, "no error was shown");
         let mut stream = world.accept().await.unwrap();
         messages(&mut stream, 1).await;
         tries += 1;
     }
-    assert!(tries > 3, "shown after {tries}");
+    assert!(tries > 3, "the error was shown after only {tries} attempts");
     let shown = world.trouble().unwrap();
     assert!(
-        shown.starts_with("no log has surely gone out since 2") && shown.contains("localhost:"),
+        shown.starts_with("no confirmed log delivery since 2") && shown.contains("localhost:"),
         "{shown}"
     );
     let mut stream = world.accept().await.unwrap();
     messages(&mut stream, 10).await;
-    world.until("the trouble is over", |world| world.trouble().is_none()).await;
-    world.until("the position is kept", |world| world.kept().as_deref() == Some("1 c9;\n")).await;
+    world.until("the error is cleared", |world| world.trouble().is_none()).await;
+    world.until("the position is saved", |world| world.kept().as_deref() == Some("1 c9;\n")).await;
     world.end(forwarder).await;
 }
 
@@ -267,7 +269,7 @@ async fn a_folder_that_cannot_be_written_stops_nothing() {
     let forwarder = world.begin();
     let mut stream = world.accept().await.unwrap();
     messages(&mut stream, 100).await;
-    // Sure in the end, and nowhere written down.
+    // The position is eventually confirmed, although it cannot be saved.
     begins_with_the_last(&world, stream).await;
     world.end(forwarder).await;
 }

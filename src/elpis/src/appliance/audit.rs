@@ -1,4 +1,4 @@
-//! Reads what the audit looks at.
+//! Collects the system state for the hardening audit.
 
 use super::STATE;
 use super::install::is_installed;
@@ -14,14 +14,15 @@ use std::process::Command;
 
 const SETTINGS: &str = "/usr/lib/sysctl.d/60-elpis.conf";
 const UNITS: &str = "/usr/lib/systemd/system";
-/// What the last audit found, for the screen: first line `passed` or `failed`, then its summary.
+/// File with the result of the last audit, for the screen: `passed` or `failed` on the first line, then the
+/// summary.
 const FOUND: &str = "audit";
-/// Programs that would let a shell in.
+/// Programs that would provide a remote shell.
 const WAYS_IN: [&str; 3] = ["/usr/sbin/telnetd", "/usr/sbin/in.telnetd", "/usr/sbin/dropbear"];
 
-/// Prints a line a check; an error when one fails.
+/// Runs the audit and prints one line per check. Returns an error if a check fails.
 pub(super) fn run(json: bool) -> Result<()> {
-    ensure!(nix::unistd::geteuid().is_root(), "the audit reads what only root may read");
+    ensure!(nix::unistd::geteuid().is_root(), "the audit must be run as root");
     let lines = audit(&look()?);
     if json {
         println!("{}", serde_json::to_string(&serde_json::json!({ "version": 1, "checks": lines }))?);
@@ -37,12 +38,12 @@ pub(super) fn run(json: bool) -> Result<()> {
     let passed = lines.iter().all(|line| line.wrong.is_none());
     let word = if passed { "passed" } else { "failed" };
     fs::write(Path::new(WORK).join(FOUND), format!("{word}\n{text}\n"))
-        .context("cannot keep what was found")?;
+        .context("cannot save the audit result")?;
     ensure!(passed, "{text}");
     Ok(())
 }
 
-/// Whether the last audit passed, and its summary.
+/// Returns whether the last audit passed, and its summary.
 pub(super) fn last() -> Option<(bool, String)> {
     let text = fs::read_to_string(Path::new(WORK).join(FOUND)).ok()?;
     let (word, found) = text.split_once('\n')?;
@@ -50,14 +51,14 @@ pub(super) fn last() -> Option<(bool, String)> {
 }
 
 fn look() -> Result<Seen> {
-    // What cannot be read fails its line.
+    // An unreadable file is treated as empty, which fails its check.
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let wanted = read(SETTINGS);
     let set = sysctls(&wanted).into_iter().map(|(name, _)| {
         let value = read(&format!("/proc/sys/{}", name.replace('.', "/")));
         (name, value)
     });
-    let rules = Command::new("nft").args(["list", "ruleset"]).output().context("nft cannot be started")?;
+    let rules = Command::new("nft").args(["list", "ruleset"]).output().context("cannot start nft")?;
     let mut seen = Seen {
         set: set.collect(),
         wanted,
@@ -92,7 +93,7 @@ fn look() -> Result<Seen> {
     Ok(seen)
 }
 
-/// Every file of the root's file system.
+/// Scans the root file system for setuid, setgid and world-writable files.
 fn walk(seen: &mut Seen) -> Result<()> {
     const SET_ID: u32 = 0o6000;
     const STICKY: u32 = 0o1000;
@@ -121,7 +122,7 @@ fn walk(seen: &mut Seen) -> Result<()> {
     Ok(())
 }
 
-/// Devices that LUKS stands below.
+/// Returns the device-mapper devices that are backed by LUKS.
 fn encrypted() -> Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/sys/class/block").context("cannot read /sys/class/block")? {
@@ -134,21 +135,22 @@ fn encrypted() -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// What systemd starts of ours.
+/// Reads the Elpis systemd units.
 fn units(seen: &mut Seen) -> Result<()> {
     for entry in fs::read_dir(UNITS).with_context(|| format!("cannot read {UNITS}"))? {
         let name = entry?.file_name().to_string_lossy().into_owned();
         if name.starts_with("elpis-") {
             let text = fs::read_to_string(Path::new(UNITS).join(&name));
-            seen.units.push((name, text.context("a unit cannot be read")?));
+            seen.units.push((name, text.context("cannot read a unit file")?));
         }
     }
     Ok(())
 }
 
-/// Keys and passwords of this node, wherever one of its services keeps them.
+/// Finds exposed keys and passwords in all directories where this node's services store them.
 fn secrets(seen: &mut Seen) -> Result<()> {
-    // Folder, ends of names, and the rights that nobody may have. The group of the given certificate is its second reader.
+    // Each entry has a directory, file name suffixes and the forbidden permission bits. The group may read
+    // the custom certificate, because a second service needs it.
     let alone: &[&str] = &[".key", ".password", ".token"];
     let kept = [
         ("", alone, 0o077),

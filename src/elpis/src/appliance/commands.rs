@@ -1,4 +1,5 @@
-//! The folder for commands of alerts: root alone writes there, and it outlives updates. `/etc/elpis/commands` leads to it.
+//! The directory for alert commands. Only root can write to it, and it survives updates.
+//! `/etc/elpis/commands` links to it.
 
 use anyhow::{Context, Result};
 use std::fs;
@@ -9,12 +10,12 @@ const FOLDER: &str = "/var/lib/elpis-data/commands";
 
 pub(super) fn provide() -> Result<()> {
     let made = fs::create_dir_all(FOLDER);
-    // Whoever runs them has to read them.
+    // The user who runs the commands must be able to read them.
     let made = made.and_then(|()| fs::set_permissions(FOLDER, fs::Permissions::from_mode(0o755)));
-    made.with_context(|| format!("cannot make {FOLDER}"))
+    made.with_context(|| format!("cannot create {FOLDER}"))
 }
 
-/// As on the first day.
+/// Removes all alert commands, for a factory reset.
 pub(super) fn forget() -> Result<()> {
     match fs::remove_dir_all(FOLDER) {
         Err(error) if error.kind() != ErrorKind::NotFound => {

@@ -1,4 +1,5 @@
-//! Puts this version on a disk: parts, root, boot loaders for BIOS and UEFI, file systems for the state.
+//! Installs the running version on a disk: partitions, root file system, BIOS and UEFI boot loaders, and file
+//! systems for the state.
 
 use super::source::Source;
 use super::tools::{Mounted, Told, progress, run, told};
@@ -20,39 +21,41 @@ use std::process::Command;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// What the initrd left: the medium, mounted, its device, and whether a disk was started from.
+/// Directory in which the initrd leaves the mounted medium, the name of its device, and whether the machine
+/// booted from a disk.
 pub(super) const NOTES: &str = "/run/elpis-boot";
 const UNIT: &str = "elpis-install@";
-/// Behind the choice, in the unit's name: nobody is there to write a recovery key down.
+/// Suffix of the unit instance name for an unattended installation, where no user is present to write down
+/// the recovery key.
 const ALONE: &str = ":alone";
 
-/// The machine runs from a disk, not from a medium.
+/// Returns whether the machine booted from a disk rather than a medium.
 pub(super) fn is_installed() -> bool {
     Path::new(NOTES).join("installed").exists()
 }
 
-/// The disks of this machine, without the medium.
+/// Lists the disks of this machine, excluding the boot medium.
 pub(super) fn list() -> Result<Vec<Disk>> {
     let listed = run("lsblk", &LSBLK)?;
     let device = fs::read_to_string(Path::new(NOTES).join("device")).unwrap_or_default();
     disks(&listed, device.trim().strip_prefix("/dev/"))
-        .context("lsblk lists in another way than is known here")
+        .context("cannot parse the output of lsblk")
 }
 
-/// A person's order: starts the unit that does it.
+/// Starts the installation unit at a user's request.
 pub(super) async fn order(node: &Cluster, choice: &Choice, passphrase: Option<&str>) -> Result<String> {
     start(node, choice, passphrase, "").await
 }
 
 async fn start(node: &Cluster, choice: &Choice, passphrase: Option<&str>, how: &str) -> Result<String> {
-    ensure!(!is_installed(), "this machine runs from its disk already");
-    ensure!(!runs(), "this is being done already");
+    ensure!(!is_installed(), "this machine is already installed on a disk");
+    ensure!(!runs(), "a disk operation is already in progress");
     if let Some(seen) = status(node).await
         && seen.nodes.len() > 1
     {
         bail!(
-            "this node belongs to a cluster of {}, and its state is not taken along: remove it there first, install, \
-             then join",
+            "this node is in a cluster of {} nodes, and installing does not preserve its state: remove \
+             it from the cluster, install, then join again",
             seen.nodes.len()
         );
     }
@@ -64,7 +67,7 @@ async fn start(node: &Cluster, choice: &Choice, passphrase: Option<&str>, how: &
             unlock::hand_passphrase(passphrase)?;
         }
         (Some(Unlock::Passphrase), None) => {
-            bail!("somebody has to type the passphrase: press i, then type `{} passphrase`", disk.name);
+            bail!("the passphrase must be entered interactively: press i, then type `{} passphrase`", disk.name);
         }
         (Some(Unlock::Tpm), _) => unlock::needs_tpm()?,
         (None, _) => {}
@@ -75,7 +78,7 @@ async fn start(node: &Cluster, choice: &Choice, passphrase: Option<&str>, how: &
     Ok(format!("installing on {}", disk.name))
 }
 
-/// A unit of ours works on a disk.
+/// Returns whether an installation, update or rollback unit is running.
 pub(super) fn runs() -> bool {
     let units = [&format!("{UNIT}*"), super::update::UNIT, super::previous::UNIT];
     let asked = Command::new("systemctl").arg("is-active").args(units).output();
@@ -84,15 +87,15 @@ pub(super) fn runs() -> bool {
     })
 }
 
-/// Prints how far it is until it is over.
+/// Prints the progress until the operation ends.
 pub(super) async fn follow() -> Result<()> {
     let mut shown = String::new();
     loop {
         sleep(LOOK).await;
-        // Looked at first: a unit that ends now has written before how it ended.
+        // Check the unit first: a unit that exits now has already written its result.
         let runs = runs();
         let Some(progress) = progress() else {
-            ensure!(runs, "the installation did not start: its reason is in the journal");
+            ensure!(runs, "the installation did not start: see the journal");
             continue;
         };
         let line = progress.line();
@@ -107,8 +110,8 @@ pub(super) async fn follow() -> Result<()> {
     }
 }
 
-/// The installation that the machine was told before its start. It powers off afterwards; when that is not possible, it
-/// does nothing else: the screen says why.
+/// Runs the unattended installation from the boot configuration, then powers off. If the installation fails,
+/// this function waits forever and the screen shows the error.
 pub(super) async fn answered(choice: &Choice) -> Result<()> {
     run("udevadm", &["settle", "--timeout=30"])?;
     let done = async {
@@ -118,7 +121,7 @@ pub(super) async fn answered(choice: &Choice) -> Result<()> {
     match done.await {
         Ok(()) => join::systemctl(&["poweroff"])?,
         Err(error) => {
-            // What the unit itself says is better.
+            // If the unit reported its own error, keep that more specific one.
             if progress().is_none_or(|progress| progress.runs()) {
                 let failed = told(Progress::new(Work::Install, &choice.disk), |_| Err(error));
                 failed.unwrap_or_else(|error| eprintln!("elpis: {error:#}"));
@@ -130,7 +133,8 @@ pub(super) async fn answered(choice: &Choice) -> Result<()> {
     }
 }
 
-/// Installs, and writes down how far it is. `order`: words of a choice, parted by colons, and perhaps [`ALONE`].
+/// Installs and records the progress. `instance` is the colon-separated tokens of an install target,
+/// optionally followed by [`UNATTENDED_SUFFIX`].
 pub(super) fn write_disk(order: &str) -> Result<()> {
     let (words, alone) = order.strip_suffix(ALONE).map_or((order, false), |words| (words, true));
     let choice = choice_of(&words.replace(':', " ")).map_err(anyhow::Error::msg)?;
@@ -138,17 +142,17 @@ pub(super) fn write_disk(order: &str) -> Result<()> {
 }
 
 fn write(choice: &Choice, alone: bool, told: &mut Told) -> Result<()> {
-    ensure!(!is_installed(), "this machine runs from its disk already");
+    ensure!(!is_installed(), "this machine is already installed on a disk");
     unlock::forget_shown()?;
     let disks = list()?;
     let disk = choose(&disks, choice).map_err(anyhow::Error::msg)?.name.clone();
-    let device = fs::read_to_string(Path::new(NOTES).join("device")).context("which device the medium is")?;
-    let source = Source::open(Path::new(device.trim())).context("the medium: start from it again")?;
+    let device = fs::read_to_string(Path::new(NOTES).join("device")).context("cannot determine the device of the medium")?;
+    let source = Source::open(Path::new(device.trim())).context("cannot read the medium; boot from it again")?;
 
-    told.step(&format!("parts on {disk}"))?;
+    told.step(&format!("partitioning {disk}"))?;
     let device = format!("/dev/{disk}");
     run("wipefs", &["--all", "--force", &device])?;
-    // What an older table says may be damaged: that must not stop us.
+    // Ignore failures: an existing partition table may be damaged.
     let _ = run("sgdisk", &["--zap-all", &device]);
     let arguments = sgdisk_arguments();
     let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -158,17 +162,17 @@ fn write(choice: &Choice, alone: bool, told: &mut Told) -> Result<()> {
     for part in LAYOUT {
         ensure!(
             Path::new(&part_device(&disk, part.number)).exists(),
-            "the disk does not show part {}",
+            "partition {} did not appear on the disk",
             part.label
         );
     }
     source.write_root(&part_device(&disk, Slot::A.number()), told)?;
-    told.step("boot loaders")?;
+    told.step("installing boot loaders")?;
     bios(&source, &device, &disk)?;
-    // Whoever closes a written disk has udev read its parts anew: for a moment they are not there.
+    // Closing a disk after writing makes udev rescan it, so the partitions disappear for a moment.
     run("udevadm", &["settle", "--timeout=30"])?;
     boot_files(&source, &disk)?;
-    told.step("file systems for the state")?;
+    told.step("creating file systems for the state")?;
     let Some(by) = choice.encrypt else { return state(&disk, part_device, None) };
     let passphrase = (by == Unlock::Passphrase).then(unlock::handed_passphrase).transpose()?;
     let (opened, recovery) = unlock::encrypt(&disk, passphrase.as_deref())?;
@@ -180,25 +184,25 @@ fn write(choice: &Choice, alone: bool, told: &mut Told) -> Result<()> {
     }
 }
 
-/// GRUB in the disk's first sector and its own part.
+/// Writes GRUB to the disk's first sector and to the BIOS boot partition.
 fn bios(source: &Source, device: &str, disk: &str) -> Result<()> {
     let start =
         Path::new("/sys/class/block").join(part_device(disk, 1).trim_start_matches("/dev/")).join("start");
     let start = fs::read_to_string(&start).with_context(|| format!("cannot read {}", start.display()))?;
-    let core_at: u64 = start.trim().parse().context("where the first part begins")?;
+    let core_at: u64 = start.trim().parse().context("cannot parse the start of the first partition")?;
     let target = fs::OpenOptions::new().read(true).write(true).open(device)?;
     let mut first = vec![0; 512];
     target.read_exact_at(&mut first, 0)?;
     let sector = boot_sector(&source.bytes("boot/disk/boot.img")?, &first, core_at)
         .context("boot.img is too short")?;
     let core =
-        boot_core(&source.bytes("boot/disk/core.img")?, core_at).context("core.img does not fit its part")?;
+        boot_core(&source.bytes("boot/disk/core.img")?, core_at).context("core.img does not fit its partition")?;
     target.write_all_at(&core, core_at * SECTOR)?;
     target.write_all_at(&sector, 0)?;
     target.sync_all().with_context(|| format!("cannot write {device}"))
 }
 
-/// The part that firmware and boot loaders read.
+/// Creates the boot partition, which the firmware and boot loaders read.
 fn boot_files(source: &Source, disk: &str) -> Result<()> {
     let part = part_device(disk, 2);
     run("mkfs.vfat", &["-F", "32", "-n", "ELPIS_BOOT", &part])?;
@@ -215,14 +219,16 @@ fn boot_files(source: &Source, disk: &str) -> Result<()> {
     boot.end()
 }
 
-/// File systems for what is kept, with this machine's name and the answers of its start. `device`: where a part's lies;
-/// `recovery`: the disk's key, which nobody has seen.
+/// Creates the state and data file systems, and copies this machine's identity and boot configuration to
+/// them. `device` maps a partition to the device for its file system. `recovery` is the disk's recovery key,
+/// which the user has not seen yet.
 fn state(disk: &str, device: impl Fn(&str, u32) -> String, recovery: Option<&str>) -> Result<()> {
     for number in [5, 6] {
         let label = LAYOUT.iter().find(|part| part.number == number).map_or("", |part| part.label);
         let device = device(disk, number);
         let common = ["-q", "-F", "-t", "ext4", "-L", label, "-m", "1"];
-        // What lay there before reads as chance when it is decrypted: no journal is found in it, so it need not be zeroed.
+        // Old data decrypts to random bytes, which cannot be mistaken for a journal, so the journal does not
+        // need zeroing.
         let quick: &[&str] =
             if device.starts_with("/dev/mapper/") { &["-E", "lazy_journal_init=1"] } else { &[] };
         run("mke2fs", &[&common, quick, &[&device]].concat())?;
@@ -236,11 +242,11 @@ fn state(disk: &str, device: impl Fn(&str, u32) -> String, recovery: Option<&str
     let kept = Mounted::new(&device(disk, 5), "state", &["-t", "ext4"])?;
     own(&kept.at)?;
     for folder in ["database", "spool", "update"] {
-        // Mount points: what is in them lies on the part for data.
+        // Mount points: their contents are stored on the data partition.
         fs::create_dir(kept.at.join(folder))?;
         own(&kept.at.join(folder))?;
     }
-    fs::copy(owner.join("identity.json"), kept.at.join("identity.json")).context("the machine's name")?;
+    fs::copy(owner.join("identity.json"), kept.at.join("identity.json")).context("cannot copy the machine's identity")?;
     own(&kept.at.join("identity.json"))?;
     fs::set_permissions(kept.at.join("identity.json"), PermissionsExt::from_mode(0o644))?;
     let said = answers()?.0.options();

@@ -1,4 +1,5 @@
-//! This machine's node goes into a cluster, or back to where it was new.
+//! Forms or joins a cluster, changes the machine's address or time zone, and resets the node to its initial
+//! state.
 
 use super::{STATE, status};
 use crate::find::Cluster;
@@ -17,26 +18,26 @@ use std::process::Command;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The cluster that is joined after a reset.
+/// File that names the cluster to join after a reset.
 const WANTED: &str = "join.json";
-/// Roles that this node asks for as a new member.
+/// File with the roles that this node requests as a new member.
 const ROLES: &str = "roles.wanted";
-/// Why the last join failed, or these roles were refused.
+/// File with the error of the last failed join or rejected role request.
 const FAILED: &str = "join.failed";
-/// What a reset leaves: the machine's name and answers, how far its journal has been sent, where it goes, why it could not,
-/// what a check of the disk found, its recovery key as long as nobody has seen it.
+/// Files that survive a reset: the machine's identity and boot configuration, the log forwarder's position,
+/// files recovered by fsck, the pending join and its error, and the recovery key until it has been viewed.
 const KEPT: [&str; 7] =
     ["identity.json", "answers", "log-forwarder", "lost+found", WANTED, FAILED, super::unlock::RECOVERY];
 const RESET: &str = "elpis-reset.service";
-/// Of the package: this machine is no appliance.
+/// File installed by the Debian package. If it exists, this machine is not an appliance.
 pub(super) const OWN_MACHINE: &str = "/usr/share/elpis/elpis.txt";
 const LOOK: Duration = Duration::from_millis(500);
-/// How often a console that starts is asked again.
+/// Number of retries for a request to a console that is still starting.
 const ASK_AGAIN: u32 = 20;
-/// Pause after a join that was refused.
+/// Delay before retrying a rejected join.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Units that a reset stops, in this order, and starts again.
+/// Returns the units that a reset stops, in this order, and then starts again.
 fn units() -> Vec<String> {
     let servers = Role::ALL.into_iter().rev().map(Role::as_str);
     ["form"].into_iter().chain(servers).chain(["node"]).map(|name| format!("elpis-{name}")).collect()
@@ -46,13 +47,14 @@ fn file(name: &str) -> PathBuf {
     Path::new(STATE).join(name)
 }
 
-/// Why the last join failed, for the screen.
+/// Returns the error of the last failed join, for the screen.
 pub(super) fn failed() -> Option<String> {
     fs::read_to_string(file(FAILED)).ok().filter(|text| !text.is_empty())
 }
 
-/// Until this node belongs to a cluster: the one that a person named, the one of the kernel's command line, or its own. Then
-/// until it has the roles that were answered.
+/// Loops until this node is in a cluster. In order of preference, that is the cluster a user requested, the
+/// one in the boot configuration, or a new single-node cluster. Then waits until the node has its configured
+/// roles.
 pub(super) async fn form(answers: &Answers) -> Result<()> {
     let node = Cluster::of_machine();
     loop {
@@ -71,7 +73,7 @@ pub(super) async fn form(answers: &Answers) -> Result<()> {
                 return take_roles(&node).await;
             }
         }
-        // Kept, for the machine may stop between.
+        // Persist the roles, because the machine may stop before they are applied.
         if let Some(roles) = &answers.roles {
             hand_over(&file(ROLES), roles.to_string().as_bytes())?;
         }
@@ -79,7 +81,7 @@ pub(super) async fn form(answers: &Answers) -> Result<()> {
         let Some(join) = named.as_ref().or(answers.join.as_ref()) else {
             let body = json!({ "name": "elpis", "managed": {} });
             node.node(Method::POST, "/v1/cluster/init", Some(&body)).await?;
-            println!("formed a cluster of one");
+            println!("formed a single-node cluster");
             continue;
         };
         match go(&node, join).await {
@@ -89,9 +91,10 @@ pub(super) async fn form(answers: &Answers) -> Result<()> {
             }
             Err(error) => {
                 not_joined(join, &error);
-                // Words that a person typed are not tried again: the node goes on by itself and says why.
+                // Do not retry a join code that a user entered: the node continues on its own and shows the
+                // error.
                 if named.is_some() {
-                    fs::remove_file(file(WANTED)).context("cannot forget the cluster to join")?;
+                    fs::remove_file(file(WANTED)).context("cannot remove the pending join request")?;
                 }
                 sleep(AGAIN).await;
             }
@@ -99,8 +102,8 @@ pub(super) async fn form(answers: &Answers) -> Result<()> {
     }
 }
 
-/// Asks the cluster for the roles that a new member was given, until it has them: the first node of all has to wait for
-/// others that do the rest.
+/// Requests the configured roles of a new member, retrying until they are granted. The first node of a
+/// cluster has to wait for other nodes that can take the remaining roles.
 async fn take_roles(node: &Cluster) -> Result<()> {
     let path = file(ROLES);
     let roles = match fs::read_to_string(&path) {
@@ -116,30 +119,30 @@ async fn take_roles(node: &Cluster) -> Result<()> {
                 let body = json!({ "node": me.to_string(), "roles": roles });
                 node.node(Method::POST, "/v1/cluster/roles", Some(&body)).await
             }
-            None => Err(anyhow::anyhow!("the node agent does not answer")),
+            None => Err(anyhow::anyhow!("the node daemon is not responding")),
         };
         let Err(error) = done else { break };
-        let text = format!("this node has other roles than {roles} still: {error:#}");
+        let text = format!("this node does not have the roles {roles} yet: {error:#}");
         if text != said {
             not_done(&text);
             said = text;
         }
         sleep(AGAIN).await;
     }
-    println!("this node has the roles {roles}");
+    println!("this node now has the roles {roles}");
     let _ = fs::remove_file(file(FAILED));
     fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))
 }
 
-/// Keeps why, for the screen.
+/// Records the error of a failed join, for the screen.
 pub(super) fn not_joined(join: &Join, error: &anyhow::Error) {
-    not_done(&format!("no join of {}: {error:#}", join.address));
+    not_done(&format!("cannot join {}: {error:#}", join.address));
 }
 
 fn not_done(text: &str) {
     eprintln!("elpis: {text}");
     if let Err(error) = hand_over(&file(FAILED), text.as_bytes()) {
-        eprintln!("elpis: why is not kept: {error:#}");
+        eprintln!("elpis: cannot save the error: {error:#}");
     }
 }
 
@@ -157,16 +160,16 @@ fn wanted() -> Result<Option<Join>> {
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
     };
     let held: Value =
-        serde_json::from_slice(&bytes).with_context(|| format!("{} is damaged", path.display()))?;
-    ensure!(held["version"] == 1, "{} is of another version; remove it", path.display());
+        serde_json::from_slice(&bytes).with_context(|| format!("{} is corrupt", path.display()))?;
+    ensure!(held["version"] == 1, "{} has an unsupported version; remove it", path.display());
     let text = |key: &str| held[key].as_str().unwrap_or_default().to_owned();
     Ok(Some(Join { address: text("address"), words: text("words") }))
 }
 
-/// A person's order: join the cluster at this address. A node with agents of its own gives them up only when `confirm`
-/// is its name.
+/// Joins the given cluster at a user's request. A node that has its own agents discards them only if
+/// `confirm` is its name.
 pub(super) async fn order(node: &Cluster, join: &Join, confirm: Option<&str>) -> Result<String> {
-    let seen = status(node).await.context("the node agent does not answer yet")?;
+    let seen = status(node).await.context("the node daemon is not responding yet")?;
     if seen.state == "no-cluster" {
         go(node, join).await?;
         return Ok(format!("joined the cluster at {}", join.address));
@@ -176,15 +179,16 @@ pub(super) async fn order(node: &Cluster, join: &Join, confirm: Option<&str>) ->
     hand_over(&file(WANTED), body.to_string().as_bytes())?;
     let _ = fs::remove_file(file(FAILED));
     systemctl(&["start", "--no-block", RESET])?;
-    Ok(format!("this node gives its own cluster up and joins the one at {}", join.address))
+    Ok(format!("this node is abandoning its own cluster and joining the one at {}", join.address))
 }
 
-/// Writes a file that units of user `elpis` read, whatever this unit's umask: the folder lets nobody else in.
+/// Writes a file that units running as `elpis` can read, whatever this unit's umask. The directory's
+/// permissions keep other users out.
 pub(super) fn hand_over(path: &Path, bytes: &[u8]) -> Result<()> {
     write_whole(path, bytes, 0o644).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// How many agents there are, besides the built-in one.
+/// Returns the number of agents, excluding the built-in one.
 async fn agents(node: &Cluster) -> Result<usize> {
     let mut tries = ASK_AGAIN;
     loop {
@@ -198,7 +202,7 @@ async fn agents(node: &Cluster) -> Result<usize> {
                     .count());
             }
             Err(error) if tries == 0 => {
-                return Err(error).context("whether this node has agents to lose is not known: try again");
+                return Err(error).context("cannot check whether this node has agents that would be lost: try again");
             }
             Err(_) => sleep(LOOK).await,
         }
@@ -206,12 +210,13 @@ async fn agents(node: &Cluster) -> Result<usize> {
     }
 }
 
-/// A person's order: this machine has the address of these options, without any asks DHCP. What it holds stays; who is in
-/// its cluster is told by the node agent.
+/// Changes the machine's address at a user's request. Empty `options` select DHCP. Data is preserved, and the
+/// node daemon informs the other cluster members.
 pub(super) async fn move_to(node: &Cluster, options: &str) -> Result<String> {
     ensure!(
         !Path::new(OWN_MACHINE).exists(),
-        "this machine's network is its owner's: change it there, and /etc/elpis/elpis.txt where that names an address; then: systemctl restart elpis-setup"
+        "Elpis does not manage this machine's network: change the address on the host, and in \
+         /etc/elpis/elpis.txt if it is set there, then run: systemctl restart elpis-setup"
     );
     let fresh = super::started_at().is_none();
     let wanted = Answers::parse(options).0.address;
@@ -221,72 +226,75 @@ pub(super) async fn move_to(node: &Cluster, options: &str) -> Result<String> {
     let kept = fs::read_to_string(super::ANSWERS).unwrap_or_default();
     let mut answers = Answers::parse(&kept).0;
     answers.address = wanted;
-    // Said, for the kernel's command line may name one.
+    // Write the default explicitly, to override an address on the kernel command line.
     let dhcp = if wanted.is_none() { "elpis.address=dhcp\n" } else { "" };
     hand_over(Path::new(super::ANSWERS), (answers.options() + dhcp).as_bytes())?;
     if fresh {
-        return Ok("set; the start goes on as soon as the network has it".to_owned());
+        return Ok("saved; startup will continue once the address is active".to_owned());
     }
-    // The units that need it start anew with it.
+    // The units that depend on the address restart together with elpis-setup.
     systemctl(&["restart", "--no-block", "elpis-setup"])?;
-    Ok("set; this machine's services start anew with it, and its cluster is told".to_owned())
+    Ok("saved; services will restart with the new address, and the cluster will be informed".to_owned())
 }
 
-/// A person's order: local times in agents' files and cron patterns are meant in this zone.
+/// Sets the time zone at a user's request. It applies to local timestamps in agent reports and to cron
+/// expressions.
 pub(super) async fn set_zone(node: &Cluster, zone: &str) -> Result<String> {
     ensure!(
         !Path::new(OWN_MACHINE).exists(),
-        "this machine's time zone is its owner's: timedatectl set-timezone"
+        "Elpis does not manage this machine's time zone: use timedatectl set-timezone"
     );
     let (wanted, wrong) = Answers::parse(&format!("elpis.timezone={zone}"));
     ensure!(
         wrong.is_empty() && !zone.is_empty(),
-        "nothing was done: the name of a zone is needed, as Europe/Berlin"
+        "nothing was changed: expected a time zone name, such as Europe/Berlin"
     );
     let known = Path::new("/usr/share/zoneinfo").join(wanted.timezone.as_deref().unwrap_or("UTC")).is_file();
-    ensure!(known, "nothing was done: this machine knows no time zone {zone}");
+    ensure!(known, "nothing was changed: unknown time zone {zone}");
     let fresh = super::started_at().is_none();
     if !fresh && let Some(seen) = status(node).await {
         may_move(&seen, None)?;
     }
     let mut answers = Answers::parse(&fs::read_to_string(super::ANSWERS).unwrap_or_default()).0;
     answers.timezone = wanted.timezone;
-    // Said, for the kernel's command line may name one.
+    // Write the default explicitly, to override a time zone on the kernel command line.
     let utc = if answers.timezone.is_none() { "elpis.timezone=UTC\n" } else { "" };
     hand_over(Path::new(super::ANSWERS), (answers.options() + utc).as_bytes())?;
     if !fresh {
         systemctl(&["restart", "--no-block", "elpis-setup"])?;
     }
-    Ok(format!("set to {zone}; set it on the other nodes, too. Services start anew with it"))
+    Ok(format!("set to {zone}; services will restart. Set the same time zone on the other nodes"))
 }
 
-/// PURE: whether a node may go to that address now; `None` = the one that DHCP gives.
+/// Checks that the node may change to address `to` now. `None` means an address from DHCP.
 fn may_move(seen: &Status, to: Option<&str>) -> Result<()> {
     let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
     let others = seen.nodes.iter().filter(|one| Some(one.id) != seen.node);
     let taken = others.clone().find(|one| to.is_some() && host(&one.address).as_deref() == to);
     if let Some(other) = taken {
-        bail!("nothing was done: that is the address of {}", other.name);
+        bail!("nothing was changed: this address belongs to {}", other.name);
     }
     if to.is_some_and(|to| seen.addresses.contains_key(to)) {
-        bail!("nothing was done: that is a virtual address of the cluster");
+        bail!("nothing was changed: this address is a virtual IP of the cluster");
     }
-    // A node that hears nobody may be where it is of no use.
+    // A node without a master may always move, because its current address may be what isolates it.
     if seen.master.is_some() && seen.can_lose == 0 && seen.nodes.len() > 2 {
         bail!(
-            "nothing was done: the cluster cannot lose a node now, and this one pauses for half a minute; wait until it can"
+            "nothing was changed: this node would pause for 30 seconds, and the cluster cannot \
+             tolerate a node failure now; wait until it can"
         );
     }
     Ok(())
 }
 
-/// A person's order: everything that this machine holds is lost, but its name, address, time servers, log server and place
-/// of updates.
+/// Performs a factory reset at a user's request. Erases everything except the machine's name, address, time
+/// zone, NTP servers, log server and update URL.
 pub(super) async fn start_anew(node: &Cluster, confirm: &str) -> Result<String> {
-    let name = super::facts().name.context("this machine has no name yet, so there is nothing to lose")?;
-    ensure!(confirm == name, "nothing was done: this machine's name is {name}");
+    let name = super::facts().name.context("this machine has no name yet, so there is nothing to reset")?;
+    ensure!(confirm == name, "nothing was changed: this machine's name is {name}");
     let seen = status(node).await;
-    // What was answered stays as far as it is this machine's: its words are used, its networks were another cluster's.
+    // Keep only the machine-specific options. The join code is used up, and the plaintext networks belonged
+    // to the old cluster.
     let kept = Answers::parse(&fs::read_to_string(super::ANSWERS).unwrap_or_default()).0;
     let kept = Answers {
         name: kept.name,
@@ -300,43 +308,45 @@ pub(super) async fn start_anew(node: &Cluster, confirm: &str) -> Result<String> 
     hand_over(Path::new(super::ANSWERS), kept.options().as_bytes())?;
     systemctl(&["start", "--no-block", RESET])?;
     Ok(match seen.filter(|seen| seen.nodes.len() > 1) {
-        // One that took a dead node's place has that one's name there.
+        // A node that replaced a dead node has that node's name in the cluster.
         Some(seen) => format!(
-            "this node starts anew; remove it from its cluster: elpis node remove {}",
+            "this node is being reset; remove it from its cluster: elpis node remove {}",
             mine(&seen).map_or(name.as_str(), |one| &one.name)
         ),
-        None => "this node starts anew".to_owned(),
+        None => "this node is being reset".to_owned(),
     })
 }
 
-/// PURE: whether a node may leave what it has.
+/// Checks that the node may abandon its current cluster and data.
 fn may(seen: &Status, agents: usize, confirm: Option<&str>) -> Result<()> {
     let mine = mine(seen).map(|one| one.name.as_str());
     let name = mine.unwrap_or("this node");
     if seen.state != "member" || seen.nodes.len() != 1 {
         bail!(
-            "{name} belongs to a cluster of {}: remove it there first (elpis node remove {name})",
+            "{name} is in a cluster of {} nodes: remove it from that cluster first (elpis node remove \
+             {name})",
             seen.nodes.len()
         );
     }
     if agents > 0 && confirm != mine {
-        bail!("{name} has {agents} agents of its own, which would be lost: type its name as well to confirm");
+        bail!("{name} has {agents} agents, which would be lost: add the node name to confirm");
     }
     Ok(())
 }
 
-/// Everything but the name goes; the units start as on the first day.
+/// Erases the state except for [`PRESERVED_FILES`], and starts the units as on first boot.
 pub(super) fn reset() -> Result<()> {
     let units = units();
     let units: Vec<&str> = units.iter().map(String::as_str).collect();
     systemctl(&[&["stop"], &units[..]].concat())?;
-    // Who joins a cluster lets in whom he let in before, and may want to know what was.
+    // A reset for a join keeps the SSH keys, alert commands and journal: the operator is the same and may
+    // still need them.
     if !file(WANTED).exists() && !Path::new(OWN_MACHINE).exists() {
         super::ssh::forget()?;
         super::commands::forget()?;
         forget_journal();
     }
-    // The database goes on without the node agent, by intention; not here.
+    // The database deliberately outlives the node daemon, so it must be killed explicitly.
     for kind in DatabaseKind::ALL {
         if let Ok(text) = fs::read_to_string(file(&format!("run/{}.pid", kind.server())))
             && let Ok(pid) = text.trim().parse()
@@ -354,12 +364,12 @@ pub(super) fn reset() -> Result<()> {
         remove(&path, entry.file_type()?.is_dir())
             .with_context(|| format!("cannot remove {}", path.display()))?;
     }
-    // Folders, name and address anew: the other units wait for it.
+    // Set up the directories, name and address again. The other units wait for this.
     systemctl(&["restart", "--no-block", "elpis-owners", "elpis-setup"])?;
     systemctl(&[&["start", "--no-block"], &units[..]].concat())
 }
 
-/// What was typed and logged here is the former owner's. The machine starts anew without that, too.
+/// Clears the journal, which holds the previous owner's commands and logs. A failure does not stop the reset.
 fn forget_journal() {
     let done = Command::new("journalctl").args(["--rotate", "--vacuum-time=1s"]).output();
     let why = match done {
@@ -367,7 +377,7 @@ fn forget_journal() {
         Ok(done) => String::from_utf8_lossy(&done.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
-    eprintln!("elpis: the journal of before is still there: {why}");
+    eprintln!("elpis: cannot clear the old journal: {why}");
 }
 
 fn remove(path: &Path, folder: bool) -> std::io::Result<()> {
@@ -379,14 +389,14 @@ fn remove(path: &Path, folder: bool) -> std::io::Result<()> {
         remove(&entry.path(), entry.file_type()?.is_dir())?;
     }
     match fs::remove_dir(path) {
-        // Where another part of the disk is mounted, the folder stays.
+        // A directory that is a mount point cannot be removed, and stays.
         Err(error) if error.kind() == std::io::ErrorKind::ResourceBusy => Ok(()),
         done => done,
     }
 }
 
 pub(super) fn systemctl(arguments: &[&str]) -> Result<()> {
-    let done = Command::new("systemctl").args(arguments).output().context("systemctl cannot be started")?;
+    let done = Command::new("systemctl").args(arguments).output().context("cannot start systemctl")?;
     let said = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success(), "systemctl {} failed: {}", arguments.join(" "), said.trim());
     Ok(())
@@ -413,7 +423,7 @@ mod tests {
         assert!(may(&alone, 0, None).is_ok());
         assert!(may(&alone, 3, Some("kite-4412")).is_ok());
         let why = |seen: &Status, agents, confirm| {
-            may(seen, agents, confirm).map_or_else(|error| error.to_string(), |()| "it may".to_owned())
+            may(seen, agents, confirm).map_or_else(|error| error.to_string(), |()| "allowed".to_owned())
         };
         assert!(why(&alone, 3, None).contains("3 agents"));
         assert!(why(&alone, 3, Some("other")).contains("to confirm"));
@@ -429,21 +439,21 @@ mod tests {
         three.addresses.insert("10.0.0.50".into(), "kite-4412".into());
         (three.master, three.can_lose) = (Some("kite-4412".into()), 1);
         let why = |seen: &Status, to| {
-            may_move(seen, to).map_or_else(|error| error.to_string(), |()| "it may".to_owned())
+            may_move(seen, to).map_or_else(|error| error.to_string(), |()| "allowed".to_owned())
         };
         for (to, says) in [
-            (Some("10.0.0.9"), "it may"),
-            (None, "it may"),
-            (Some("10.0.0.1"), "it may"),
-            (Some("10.0.0.2"), "the address of heron-9021"),
-            (Some("10.0.0.50"), "a virtual address"),
+            (Some("10.0.0.9"), "allowed"),
+            (None, "allowed"),
+            (Some("10.0.0.1"), "allowed"),
+            (Some("10.0.0.2"), "address belongs to heron-9021"),
+            (Some("10.0.0.50"), "a virtual IP"),
         ] {
             assert!(why(&three, to).contains(says), "{to:?}: {}", why(&three, to));
         }
         three.can_lose = 0;
         assert!(why(&three, None).contains("wait until it can"));
-        // Cut off, perhaps by its address.
+        // The node is isolated, possibly because of its address.
         three.master = None;
-        assert_eq!(why(&three, Some("10.0.0.9")), "it may");
+        assert_eq!(why(&three, Some("10.0.0.9")), "allowed");
     }
 }

@@ -1,6 +1,7 @@
-//! This machine as the node agent sees it: what runs, what is written, and orders to a unit that may do it. The node agent
-//! has no rights of its own but to leave an order, which names no file: what is written is the image in its folder, when
-//! that is signed and not older. It may also have a machine without agents and other nodes join a cluster.
+//! The node daemon's interface to this machine: reports the running and written versions, and submits
+//! requests to a privileged unit. The node daemon's only privilege is to submit a request, which names no
+//! file: the unit always writes the image in the daemon's directory, and only if it is signed and not older.
+//! The daemon can also make a machine without agents or other nodes join a cluster.
 
 use super::source::Source;
 use super::update::{self, IMAGE};
@@ -22,13 +23,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 
-/// Version of an order.
+/// Version of the request format.
 const VERSION: u32 = 1;
-/// Longest order that is read.
+/// Maximum size of a request, in bytes.
 const LONGEST: u64 = 1024;
 const ORDER: &str = "order";
 
-/// What the node agent leaves for the unit.
+/// A request that the node daemon writes for the privileged unit.
 #[derive(Debug, Serialize, Deserialize)]
 struct Order {
     version: u32,
@@ -39,13 +40,13 @@ struct Order {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 enum What {
-    /// Something is done with an image.
+    /// Perform an update action.
     Image { act: Act, id: i64 },
-    /// This machine gives its own cluster up and joins another one.
+    /// Abandon this machine's own cluster and join another one.
     Join { address: String, words: Secret },
 }
 
-/// An appliance; orders go to this folder.
+/// Handle to the appliance. Requests are written to its request directory.
 #[derive(Debug)]
 pub(crate) struct Appliance {
     pub(crate) orders: PathBuf,
@@ -62,7 +63,7 @@ impl Machine for Appliance {
         let refuses = if install::is_installed() {
             String::new()
         } else {
-            "it runs from its medium and keeps nothing: install it on a disk first".to_owned()
+            "it is running from its boot medium and stores nothing: install it on a disk first".to_owned()
         };
         let failed = progress.as_ref().and_then(|progress| {
             let why = progress.error()?.to_owned();
@@ -92,7 +93,7 @@ impl Appliance {
             let text = serde_json::to_vec(&order)?;
             elpis_node_api::durable::write_whole(&self.orders.join(ORDER), &text, 0o600)
         };
-        write().map_err(|error| format!("cannot leave an order in {}: {error}", self.orders.display()))
+        write().map_err(|error| format!("cannot write a request to {}: {error}", self.orders.display()))
     }
 }
 
@@ -113,35 +114,36 @@ impl Newcomer for Appliance {
 fn check(image: &Path) -> Result<String> {
     let source = Source::open(image)?;
     let (new, old) = (&source.manifest.version, update::version()?);
-    ensure!(!is_newer(&old, new), "it has version {new}, this machine runs {old} already");
+    ensure!(!is_newer(&old, new), "the image has version {new}, but this machine already runs {old}");
     let speaks = source.manifest.speaks;
     ensure!(
         speaks == PROTOCOL,
-        "its nodes speak version {speaks} to each other, these speak {PROTOCOL}: they could not work side by side; take \
-         a version between them"
+        "the image uses cluster protocol {speaks} and these nodes use {PROTOCOL}, so they cannot run \
+         side by side; update to an intermediate version first"
     );
     source.check()?;
     Ok(new.clone())
 }
 
-/// As root: obeys the order that is there.
+/// Executes the pending request. Runs as root.
 pub(super) async fn obey(orders: &Path) -> Result<()> {
     let path = orders.join(ORDER);
     let mut text = Vec::new();
-    // The folder is the node agent's: a link in it leads nowhere.
+    // The node daemon owns the directory, so do not follow symlinks in it.
     let opened = fs::OpenOptions::new().read(true).custom_flags(nix::libc::O_NOFOLLOW).open(&path);
     let read = opened.and_then(|file| file.take(LONGEST).read_to_end(&mut text));
-    // Gone before it is obeyed: the unit starts as long as there is one.
+    // Remove the request before executing it, because the unit is restarted as long as the file exists.
     fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))?;
     read.with_context(|| format!("cannot read {}", path.display()))?;
-    let order: Order = serde_json::from_slice(&text).context("the node agent's order")?;
-    ensure!(order.version == VERSION, "an order of version {}, this is {VERSION}", order.version);
+    let order: Order = serde_json::from_slice(&text).context("cannot parse the node daemon's request")?;
+    ensure!(order.version == VERSION, "the request has version {}, expected {VERSION}", order.version);
     match order.what {
         What::Image { act: Act::Write, id } => update::write_image(Path::new(IMAGE), id),
         What::Image { act: Act::Restart, .. } => join::systemctl(&["reboot"]),
-        What::Image { act: Act::Take, .. } => bail!("an image is taken by the node agent itself"),
+        What::Image { act: Act::Take, .. } => bail!("fetching an image is handled by the node daemon itself"),
         What::Join { address, words } => {
-            // Looks itself whether this machine has others or agents: those it does not give up by such an order.
+            // This checks independently that the machine has no other nodes or agents. A request from the
+            // daemon can never discard those.
             let to = Join { address, words: words.0 };
             let said = join::order(&Cluster::of_machine(), &to, None).await;
             println!("{}", said.inspect_err(|error| join::not_joined(&to, error))?);

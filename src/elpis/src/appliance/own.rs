@@ -1,5 +1,5 @@
-//! Name and address of a node on a Debian machine that is somebody's own (`make deb`): its host name, network and clock are
-//! left alone.
+//! Sets up the name and address of a node on a Debian host that the user manages (`make deb`). The hostname,
+//! network and clock are not modified.
 
 use super::join::hand_over;
 use super::{ANSWERS, IDENTITY, LOOK, write_environment};
@@ -14,13 +14,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Any address that is not this machine's: nothing is sent there (RFC 5737).
+/// An address that is not local, used only for a route lookup. Nothing is sent to it (RFC 5737).
 const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
 
-/// The address of before is waited for so long; then the machine is believed to have another one, if it has a way out.
+/// Time to wait for the previous address to return. After that, the machine is assumed to have a new address,
+/// provided that it has a default route.
 const COMES_BACK: Duration = Duration::from_secs(60);
 
-/// What the other units are started with. A mistake in the file stops the very first start; later ones go on without it.
+/// Writes the environment for the other units. An error in the configuration file aborts the first start;
+/// later starts skip the invalid option.
 pub(super) async fn setup(file: &Path) -> Result<()> {
     let name = file.display().to_string();
     let read = read(file).with_context(|| format!("cannot read {name}"))?;
@@ -36,7 +38,7 @@ pub(super) async fn setup(file: &Path) -> Result<()> {
     }
     ensure!(
         known.is_some() || wrong.is_empty(),
-        "mend {name}, then: systemctl restart elpis-setup elpis.target"
+        "fix {name}, then run: systemctl restart elpis-setup elpis.target"
     );
     let identity = match known {
         Some(known) => known,
@@ -48,7 +50,7 @@ pub(super) async fn setup(file: &Path) -> Result<()> {
         }
     };
     if answers.name.is_some_and(|name| name != identity.name) {
-        eprintln!("elpis: {name}: this node is called {} for good", identity.name);
+        eprintln!("elpis: {name}: this node is named {} and cannot be renamed", identity.name);
     }
     answers.name = Some(identity.name.clone());
     let wanted = answers.address.map(|address| address.ip);
@@ -60,7 +62,8 @@ pub(super) async fn setup(file: &Path) -> Result<()> {
             None => sleep(LOOK).await,
         }
     };
-    // Kept: another interface may be the first one after the next start. Its network is its owner's: the bits mean nothing.
+    // Persist the address, because another interface may come first after the next boot. The prefix length is
+    // irrelevant, because Elpis does not configure this network.
     answers.address =
         Some(answers.address.unwrap_or(Address { ip, prefix: 24, gateway: None, dns: [None; 3] }));
     hand_over(Path::new(ANSWERS), answers.options().as_bytes())?;
@@ -69,7 +72,7 @@ pub(super) async fn setup(file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Without a file there are no answers.
+/// Reads the configuration file. A missing file counts as empty.
 fn read(file: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     match File::open(file) {
@@ -79,7 +82,8 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
     }
 }
 
-/// PURE: what the file of this name says, and what is wrong with it. `kept`: answers of an earlier start.
+/// Parses the configuration file called `name`, and returns the configuration and its errors. `stored` is the
+/// configuration from an earlier start.
 fn told(name: &str, bytes: &[u8], kept: Option<&Answers>) -> (Answers, Vec<String>) {
     let (mut answers, mut wrong) = match in_file(name, bytes) {
         Ok(said) => Answers::read(&said),
@@ -96,29 +100,32 @@ fn told(name: &str, bytes: &[u8], kept: Option<&Answers>) -> (Answers, Vec<Strin
     ];
     if gateway || theirs.contains(&true) {
         wrong.push(format!(
-            "{name}: install, ntp, logs, updates, ssh, timezone and gateway are for the appliance: this machine is yours"
+            "{name}: install, ntp, logs, updates, ssh, timezone and gateway are for the appliance \
+             only: configure them on the host"
         ));
     }
-    // A node that was given back begins without the words that were used: they are good once.
+    // Join codes are single-use, so a node that was reset ignores the code that it already used.
     if kept.is_some_and(|kept| kept.join.is_none()) {
         answers.join = None;
     }
     (Answers { install: None, ntp: Vec::new(), logs: None, updates: None, ssh: Vec::new(), ..answers }, wrong)
 }
 
-/// PURE: the first part of a host's name, where a node may be called so.
+/// Derives the node name from the first label of the hostname, if that is a valid name.
 fn name_of(host: &str, file: &str) -> Result<String> {
     let name = host.split('.').next().unwrap_or_default().to_ascii_lowercase();
     if !is_name(&name) || name == "localhost" {
         bail!(
-            "this machine is called {host:?}, and a node's name has small letters, digits and dashes: write `name = …` into {file}"
+            "the hostname {host:?} cannot be used as a node name, which may contain only lowercase \
+             letters, digits and hyphens: add `name = …` to {file}"
         );
     }
     Ok(name)
 }
 
-/// PURE: the address that is wanted, once this machine has it, or that of before (and whether it is waited for); else that
-/// of the way out; on a new node, any.
+/// Selects the node's address. A configured address is used once the machine has it. Otherwise the previous
+/// address is preferred (its flag says whether to keep waiting for it), then the address of the default
+/// route. A new node accepts any address.
 fn choose(
     wanted: Option<Ipv4Addr>,
     before: Option<(Ipv4Addr, bool)>,
@@ -129,7 +136,7 @@ fn choose(
     match (wanted, before) {
         (Some(wanted), _) => Some(wanted).filter(there),
         (None, Some((before, true))) => Some(before).filter(there),
-        // A node at work does not go to whatever card there is.
+        // An existing node must not move to an arbitrary interface.
         (None, Some((before, false))) => {
             let only = (has.len() == 1).then(|| has[0]);
             Some(before).filter(there).or_else(|| routed.filter(there)).or(only)
@@ -138,7 +145,7 @@ fn choose(
     }
 }
 
-/// The address that this machine would use to speak to others; nothing is sent.
+/// Returns the source address that this machine would use for outgoing traffic. Nothing is sent.
 fn routed() -> Option<Ipv4Addr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect(ELSEWHERE).ok()?;
@@ -181,13 +188,13 @@ mod tests {
             told(FILE, file, kept.as_ref()).0.join.map(|join| join.words)
         };
         let words = Some("a b c d e f".to_owned());
-        assert_eq!(joins(None), words, "the first start");
+        assert_eq!(joins(None), words, "first start");
         assert_eq!(
             joins(Some("elpis.join=10.0.0.1:7946 elpis.words=mistyped")),
             words,
-            "mended, and not joined yet"
+            "code corrected before the node joined"
         );
-        assert_eq!(joins(Some("elpis.name=north")), None, "after it was given back");
+        assert_eq!(joins(Some("elpis.name=north")), None, "after a reset");
     }
 
     #[test]
@@ -198,12 +205,12 @@ mod tests {
         let has = [ip(1), ip(2)];
         assert_eq!(choose(None, None, Some(ip(2)), &has), Some(ip(2)));
         assert_eq!(choose(None, None, None, &has), Some(ip(1)));
-        assert_eq!(choose(Some(ip(3)), Some((ip(1), true)), Some(ip(2)), &has), None, "it is waited for");
-        assert_eq!(choose(None, Some((ip(3), true)), Some(ip(2)), &has), None, "it may come back");
-        assert_eq!(choose(None, Some((ip(3), false)), Some(ip(2)), &has), Some(ip(2)), "it does not");
-        assert_eq!(choose(None, Some((ip(3), false)), None, &has), None, "any card is no place for a node");
-        assert_eq!(choose(None, Some((ip(3), false)), None, &[ip(1)]), Some(ip(1)), "there is no other one");
-        assert_eq!(choose(None, Some((ip(1), true)), Some(ip(2)), &has), Some(ip(1)), "it has it still");
+        assert_eq!(choose(Some(ip(3)), Some((ip(1), true)), Some(ip(2)), &has), None, "waits for the configured address");
+        assert_eq!(choose(None, Some((ip(3), true)), Some(ip(2)), &has), None, "waits for the previous address");
+        assert_eq!(choose(None, Some((ip(3), false)), Some(ip(2)), &has), Some(ip(2)), "the previous address did not return");
+        assert_eq!(choose(None, Some((ip(3), false)), None, &has), None, "an existing node does not use an arbitrary interface");
+        assert_eq!(choose(None, Some((ip(3), false)), None, &[ip(1)]), Some(ip(1)), "the only address is used");
+        assert_eq!(choose(None, Some((ip(1), true)), Some(ip(2)), &has), Some(ip(1)), "the previous address is still assigned");
         assert_eq!(choose(None, None, Some(ip(2)), &[]), None);
     }
 }

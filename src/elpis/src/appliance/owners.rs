@@ -1,7 +1,9 @@
-//! Gives each service what is its own, before any of them starts: on a new machine, after a reset, and once on a disk
-//! where everything still belongs to one user. What is right already stays as it is.
+//! Sets the ownership and permissions of each service's files before any service starts. This matters on a
+//! new machine, after a reset, and once on a disk where a single user still owns everything. Entries that are
+//! already correct are not modified.
 //!
-//! Services may have written what is looked at here: no link is followed, and a file with a second name is left alone.
+//! The services can write to these directories, so their contents are untrusted: symlinks are never followed,
+//! and hard-linked files are skipped.
 
 use super::STATE;
 use anyhow::{Context, Result, ensure};
@@ -17,18 +19,19 @@ use std::io::{Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-/// Deepest folder below a place.
+/// Maximum directory depth below a managed directory.
 const DEPTH: u32 = 8;
-/// Largest key, certificate or note.
+/// Maximum size of a migrated key, certificate or token, in bytes.
 const LARGEST: u64 = 64 * 1024;
-/// What is copied, until it is whole.
+/// Temporary name of a file while it is being copied.
 const DRAFT: &str = "taken-over";
 
 pub(super) fn run() -> Result<()> {
-    ensure!(nix::unistd::geteuid().is_root(), "owners are set by root");
+    ensure!(nix::unistd::geteuid().is_root(), "ownership can only be set by root");
     let state = Path::new(STATE);
     set(state, &owner_of)?;
-    // Made here, so that it can be handed to the servers that speak to other nodes with it, from their first start on.
+    // Create the node key here, so that it can be passed to the services that use it to connect to other
+    // nodes, starting with their first run.
     if !state.join("node.key").exists() {
         Identity::open(state)?;
     }
@@ -43,28 +46,29 @@ pub(super) fn run() -> Result<()> {
 type Owner = (Uid, Gid);
 
 fn owner_of(user: &str, group: &str) -> Result<Owner> {
-    let uid = User::from_name(user)?.with_context(|| format!("there is no user {user}"))?.uid;
-    let gid = Group::from_name(group)?.with_context(|| format!("there is no group {group}"))?.gid;
+    let uid = User::from_name(user)?.with_context(|| format!("user {user} does not exist"))?.uid;
+    let gid = Group::from_name(group)?.with_context(|| format!("group {group} does not exist"))?.gid;
     Ok((uid, gid))
 }
 
-/// All places, and what earlier versions had elsewhere.
+/// Applies ownership and permissions to all managed directories, and migrates files from their locations in
+/// earlier versions.
 fn set(state: &Path, owner_of: &dyn Fn(&str, &str) -> Result<Owner>) -> Result<()> {
     let root = open(state)?;
     for place in &PLACES {
         let owner = owner_of(place.user, place.group)?;
-        let folder = folder(&root, place.path).with_context(|| format!("cannot make {}", place.path))?;
+        let folder = folder(&root, place.path).with_context(|| format!("cannot create {}", place.path))?;
         if let Some(files) = place.files {
             below(&folder, owner, place.mode, files, DEPTH).with_context(|| place.path.to_owned())?;
         }
-        let text = || format!("cannot give {} to {}", place.path, place.user);
+        let text = || format!("cannot change the owner of {} to {}", place.path, place.user);
         own(&folder, &fstat(&folder)?, owner, place.mode).with_context(text)?;
     }
     for (name, to, stays) in MOVED {
         let Some(Place { user, group, .. }) = place(to) else { continue };
         let folder = folder(&root, to)?;
         take_over(&root, name, &folder, owner_of(user, group)?, stays)
-            .with_context(|| format!("cannot take {name} over"))?;
+            .with_context(|| format!("cannot migrate {name}"))?;
     }
     Ok(())
 }
@@ -74,7 +78,8 @@ fn open(state: &Path) -> Result<OwnedFd> {
     nix::fcntl::open(state, flags, Mode::empty()).with_context(|| format!("cannot open {}", state.display()))
 }
 
-/// The folder of that path, made where it is missing; whatever else has a name on the way is removed.
+/// Opens the directory at `path`, creating it if necessary. Any path component that is not a directory is
+/// removed and replaced.
 fn folder(root: &OwnedFd, path: &str) -> Result<OwnedFd> {
     let mut at = root.try_clone()?;
     for name in path.split('/').filter(|name| !name.is_empty()) {
@@ -102,12 +107,12 @@ fn open_folder(at: &OwnedFd, name: &str) -> nix::Result<OwnedFd> {
 }
 
 fn open_file(at: &OwnedFd, name: &std::ffi::CStr) -> nix::Result<OwnedFd> {
-    // A pipe that somebody put there would be waited for.
+    // Without `O_NONBLOCK`, opening a FIFO planted here would block.
     let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     openat(at, name, flags, Mode::empty())
 }
 
-/// Everything in a folder, to the last file.
+/// Applies the owner and modes recursively to the contents of a directory.
 fn below(folder: &OwnedFd, owner: Owner, mode: u32, files: u32, depth: u32) -> Result<()> {
     let mut names = Dir::from_fd(openat(folder, ".", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty())?)?;
     for entry in names.iter() {
@@ -133,7 +138,7 @@ fn below(folder: &OwnedFd, owner: Owner, mode: u32, files: u32, depth: u32) -> R
                 if kind(&held) == SFlag::S_IFREG && held.st_nlink == 1 {
                     own(&file, &held, owner, files)?;
                 } else {
-                    eprintln!("elpis: {} has another name or is no file; left alone", name.to_string_lossy());
+                    eprintln!("elpis: skipping {}: it is hard-linked or not a regular file", name.to_string_lossy());
                 }
             }
             _ => {}
@@ -142,13 +147,13 @@ fn below(folder: &OwnedFd, owner: Owner, mode: u32, files: u32, depth: u32) -> R
     Ok(())
 }
 
-/// A file of this folder, if there is one.
+/// Sets the owner and mode of a file in this directory, if the file exists.
 fn give(folder: &OwnedFd, name: &str, owner: Owner, mode: u32) -> Result<()> {
     let Some((file, found)) = plain(folder, name)? else { return Ok(()) };
-    own(file.as_fd(), &found, owner, mode).with_context(|| format!("cannot give {name} away"))
+    own(file.as_fd(), &found, owner, mode).with_context(|| format!("cannot change the owner of {name}"))
 }
 
-/// A file with one name; `None` = there is nothing, or something else.
+/// Opens a regular file that has a single link. Returns `None` if the entry is missing or is anything else.
 fn plain(folder: &OwnedFd, name: &str) -> Result<Option<(File, FileStat)>> {
     let name = std::ffi::CString::new(name)?;
     let file = match open_file(folder, &name) {
@@ -171,14 +176,15 @@ fn is_right(found: &FileStat, (uid, gid): Owner, mode: u32) -> bool {
 
 fn own(at: impl AsFd, found: &FileStat, owner: Owner, mode: u32) -> Result<()> {
     if !is_right(found, owner, mode) {
-        // In this order: a change of owner takes set-group-id away.
+        // The order matters: changing the owner clears the setgid bit.
         fchown(at.as_fd(), Some(owner.0), Some(owner.1))?;
         fchmod(at.as_fd(), Mode::from_bits_truncate(mode))?;
     }
     Ok(())
 }
 
-/// Puts what lay in the state's folder where it belongs now, unless something is there already.
+/// Moves or copies a file from the state directory to its new directory, unless the destination already
+/// exists.
 fn take_over(root: &OwnedFd, name: &str, folder: &OwnedFd, owner: Owner, stays: bool) -> Result<()> {
     if plain(folder, name)?.is_some() {
         return Ok(());
@@ -210,7 +216,8 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
-    /// Numbers that no account has, where the test may give files away.
+    /// Maps names to IDs that no account uses. Without root, which is needed to change owners, returns the
+    /// current user's IDs.
     fn numbers(user: &str, group: &str) -> Result<Owner> {
         let me = (nix::unistd::geteuid(), nix::unistd::getegid());
         if !me.0.is_root() {
@@ -245,7 +252,7 @@ mod tests {
         fs::hard_link(at("spool/twice"), at("spool/second")).unwrap();
         symlink(&secret, at("spool/work/link")).unwrap();
         symlink(outside.path(), at("spool/out")).unwrap();
-        // A folder that somebody led away.
+        // A directory that was replaced by a symlink.
         symlink(outside.path(), at("console")).unwrap();
         for (name, _, _) in MOVED {
             fs::write(at(name), name).unwrap();
@@ -271,7 +278,8 @@ mod tests {
             assert_eq!(seen(&secret), before);
             assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
         }
-        // What an earlier version, fallen back to, made meanwhile; and what the service has made anew is its own.
+        // Files that an earlier version created during a fallback are fixed, and a file that the service
+        // regenerated is not overwritten.
         fs::write(at("spool/work/0ab/2.entry"), "x").unwrap();
         fs::write(at("console/console.key"), "newer").unwrap();
         set(state.path(), &numbers).unwrap();

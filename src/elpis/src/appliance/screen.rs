@@ -1,4 +1,4 @@
-//! The status screen: draws, reads keys, gives orders.
+//! Event loop of the status screen: draws it, reads keys and executes actions.
 
 use super::{facts, install, join, previous, status, unlock, update};
 use crate::find::Cluster;
@@ -17,17 +17,17 @@ use ratatui::{Terminal, TerminalOptions, Viewport};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// Between two looks at the node.
+/// Interval between status queries to the node.
 const LOOK: Duration = Duration::from_millis(1_000);
-/// All of it is drawn anew: a terminal that was plugged in late shows all, too.
+/// Interval between full redraws, so that a terminal that is connected later also shows the whole screen.
 const ANEW: Duration = Duration::from_secs(10);
 
 pub(super) async fn run() -> Result<()> {
-    enable_raw_mode().context("this is no terminal")?;
+    enable_raw_mode().context("not a terminal")?;
     let shown = show().await;
     let plain = disable_raw_mode();
     shown?;
-    plain.context("the terminal is left as it is")
+    plain.context("cannot restore the terminal")
 }
 
 async fn show() -> Result<()> {
@@ -48,7 +48,8 @@ async fn show() -> Result<()> {
             looked = Some(Instant::now());
         }
         terminal.draw(|frame| draw(frame, &seen.0, seen.1.as_ref(), &asks.foot(&said)))?;
-        // Blocks this thread only: nothing else runs on it. What was typed meanwhile is taken at once.
+        // This blocks only the current thread, which runs nothing else. Keys that were buffered in the
+        // meantime are handled immediately.
         let mut wait = LOOK;
         while event::poll(wait)? {
             wait = Duration::ZERO;
@@ -57,14 +58,14 @@ async fn show() -> Result<()> {
             asks = next;
             if let Some(deed) = deed {
                 said = carry_out(&node, deed).await;
-                // systemd writes across the screen when a unit fails.
+                // Force a full redraw: systemd writes over the screen when a unit fails.
                 anew = None;
             }
         }
     }
 }
 
-/// The words by which this machine is let in elsewhere, while it waits for that.
+/// Returns this machine's own join code, while it is waiting to be added to a cluster.
 async fn own_words(node: &Cluster) -> Option<String> {
     let own = node.node(Method::GET, "/v1/cluster/words", None).await.ok()?;
     own["words"].as_str().map(str::to_owned)
@@ -84,14 +85,14 @@ fn key(event: &Event) -> Option<Key> {
     }
 }
 
-/// What the screen says of it.
+/// Executes an action and returns the lines to display.
 async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
     let done = match deed {
         Deed::Clear => return Vec::new(),
         Deed::LetIn => {
             let offer = node.node(Method::POST, "/v1/cluster/add-node", Some(&json!({}))).await;
             offer.map(|offer| {
-                vec!["On the new machine press j and type:".to_owned(), address_and_words(&offer)]
+                vec!["On the new machine, press j and type:".to_owned(), address_and_words(&offer)]
             })
         }
         Deed::Join(line) => match join_of(&line) {
@@ -99,22 +100,22 @@ async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
             Ok((join, confirm)) => join::order(node, &join, confirm.as_deref()).await.map(|said| vec![said]),
         },
         Deed::Disks if install::is_installed() => {
-            Ok(vec!["This machine runs from its disk already.".to_owned()])
+            Ok(vec!["This machine is already installed on a disk.".to_owned()])
         }
         Deed::Disks => install::list().map(|disks| match disks.is_empty() {
-            true => vec!["There is no disk but the medium.".to_owned()],
+            true => vec!["No disk was found other than the boot medium.".to_owned()],
             false => disks.iter().map(elpis_appliance::disk::Disk::line).collect(),
         }),
         Deed::Install { line, passphrase } => match choice_of(&line) {
             Err(why) => Ok(vec![why]),
             Ok(choice) => install::order(node, &choice, passphrase.as_deref()).await.map(|said| vec![said]),
         },
-        Deed::Differs => Ok(vec!["Nothing was done: the second passphrase was another one.".to_owned()]),
+        Deed::Differs => Ok(vec!["Nothing was changed: the passphrases do not match.".to_owned()]),
         Deed::Open(typed) => unlock::order(&typed).map(|said| vec![said]),
         Deed::RecoveryKey => unlock::show_recovery_key(|key| {
             vec![
                 format!("This disk's recovery key is {key}"),
-                "It opens the disk when the TPM does not: write it down, it is shown this once.".to_owned(),
+                "Write it down: it is shown only once, and unlocks the disk if the TPM fails.".to_owned(),
             ]
         }),
         Deed::Network(line) => match network_of(&line) {
@@ -126,7 +127,7 @@ async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
         Deed::Previous => previous::order().map(|said| vec![said]),
         Deed::Login(code) => super::login::open(&code).map(|()| vec!["logging in".to_owned()]),
         Deed::Log => super::tools::log().map(|lines| match lines.is_empty() {
-            true => vec!["Nothing went wrong since the start.".to_owned()],
+            true => vec!["No errors or warnings since boot.".to_owned()],
             false => lines,
         }),
         Deed::Drain => drain(node).await.map(|said| vec![said]),
@@ -138,23 +139,24 @@ async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
             given.map(|given| {
                 let password = given["password"].as_str().unwrap_or_default();
                 vec![
-                    format!("User admin has the password {password}"),
-                    "It is shown this once, and must be changed at the first sign-in.".to_owned(),
+                    format!("The new password of user admin is {password}"),
+                    "It is shown only once, and must be changed at the first sign-in.".to_owned(),
                 ]
             })
         }
-        // By systemd: units end in their order.
+        // Go through systemd, so that the units stop in order.
         Deed::Restart => join::systemctl(&["reboot"]).map(|()| vec!["restarting".to_owned()]),
         Deed::PowerOff => join::systemctl(&["poweroff"]).map(|()| vec!["powering off".to_owned()]),
     };
     done.unwrap_or_else(|error| vec![format!("{error:#}")])
 }
 
-/// The way out of a lost majority or primary, as the status shows it.
+/// Returns the recovery from a lost quorum or primary that the status offers.
 async fn way_out(node: &Cluster) -> Result<GiveUp> {
-    let seen = status(node).await.context("the node agent does not answer yet")?;
+    let seen = status(node).await.context("the node daemon is not responding yet")?;
     let none =
-        "nobody has to be given up; while nodes are missed, a way without them is there after two minutes";
+        "no recovery is available; if nodes are unreachable, you can continue without them after two \
+         minutes";
     GiveUp::shown(&seen).context(none)
 }
 
@@ -167,13 +169,13 @@ async fn give_up(node: &Cluster, names: &str) -> Result<String> {
     Ok(way_out(node).await?.confirm(node, names).await?.1)
 }
 
-/// Gives this node's work away, or takes some again.
+/// Drains this node, or undrains it if it is already drained.
 async fn drain(node: &Cluster) -> Result<String> {
-    let seen = status(node).await.context("the node agent does not answer yet")?;
-    let mine = elpis_appliance::view::mine(&seen).context("this node belongs to no cluster yet")?;
+    let seen = status(node).await.context("the node daemon is not responding yet")?;
+    let mine = elpis_appliance::view::mine(&seen).context("this node is not in a cluster yet")?;
     let (order, said) = match mine.state == "draining" {
-        true => ("undrain", "takes work again"),
-        false => ("drain", "gives its work away"),
+        true => ("undrain", "is accepting work again"),
+        false => ("drain", "is draining"),
     };
     node.node(Method::POST, &format!("/v1/node/{order}"), Some(&json!({ "node": mine.name }))).await?;
     Ok(format!("{} {said}", mine.name))

@@ -1,5 +1,5 @@
-//! An image that a disk is written from, on a medium or as a file: everything taken from it is compared with its signed
-//! list, and nothing is mounted before.
+//! An installation or update image, on a medium or in a file. Everything read from the image is verified
+//! against its signed manifest, and nothing is mounted before it is verified.
 
 use super::tools::{Mounted, Told, WORK, run};
 use anyhow::{Context, Result, bail, ensure};
@@ -11,23 +11,23 @@ use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-/// The key that signs the images that this one may be replaced by.
+/// Public key that must have signed any image that replaces this one.
 const KEY: &str = "/usr/share/elpis/update.key";
 const CHUNK: usize = 4 << 20;
-/// The part for UEFI, by its name in the list.
+/// Name of the EFI partition in the manifest.
 const UEFI: &str = "uefi.img";
-/// The kernel image in it.
+/// Path of the kernel image in the EFI partition.
 const UEFI_FILE: &str = "EFI/BOOT/BOOTX64.EFI";
 
-/// An image whose list is signed.
+/// An image with a verified manifest.
 pub(super) struct Source {
-    /// A device or a file.
+    /// Path of the device or file.
     at: PathBuf,
     pub(super) manifest: Manifest,
 }
 
 impl Source {
-    /// Its list must be signed.
+    /// Opens an image and verifies the signature of its manifest.
     pub(super) fn open(at: &Path) -> Result<Source> {
         let mut image = File::open(at).with_context(|| format!("cannot read {}", at.display()))?;
         let mut read = |name: &str| {
@@ -38,12 +38,12 @@ impl Source {
             Ok::<_, std::io::Error>(bytes)
         };
         let key = fs::read(KEY).with_context(|| format!("cannot read {KEY}"))?;
-        let list = read("live/manifest").context("it is no image of Elpis")?;
-        let signature = read("live/manifest.sig").context("it is no image of Elpis")?;
+        let list = read("live/manifest").context("not an Elpis image")?;
+        let signature = read("live/manifest.sig").context("not an Elpis image")?;
         Ok(Source { at: at.to_owned(), manifest: Manifest::read(&list, &signature, &key)? })
     }
 
-    /// Compares every file that is named with the list, as it would be taken.
+    /// Verifies every file in the manifest, reading each as an installation would.
     pub(super) fn check(&self) -> Result<()> {
         let inside = |name: &str| !name.starts_with("uefi/");
         for (name, _) in self.manifest.files().filter(|(name, _)| inside(name)) {
@@ -52,14 +52,14 @@ impl Source {
         Ok(())
     }
 
-    /// A small file.
+    /// Reads and verifies a small file.
     pub(super) fn bytes(&self, name: &str) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.copy_from(name, &mut bytes, |_| Ok(()))?;
         Ok(bytes)
     }
 
-    /// To a file or a partition; on the disk when this returns. What did not become whole must not be started.
+    /// Copies a file to a file or partition, and syncs it. If this fails, the destination must not be booted.
     pub(super) fn copy(&self, name: &str, to: &Path, mut told: Option<&mut Told>) -> Result<()> {
         let mut target = target(to)?;
         self.copy_from(name, &mut target, |percent| match told.as_mut() {
@@ -69,13 +69,13 @@ impl Source {
         target.sync_all().with_context(|| format!("cannot write {}", to.display()))
     }
 
-    /// The kernel image for UEFI, out of the part that firmware starts from.
+    /// Copies the UEFI kernel image out of the EFI partition.
     pub(super) fn copy_uefi(&self, to: &Path) -> Result<()> {
         let part = Path::new(WORK).join(UEFI);
         let copied = self.copy(UEFI, &part, None).and_then(|()| {
             let uefi = Mounted::new(&part.display().to_string(), "uefi", &["-t", "vfat", "-o", "ro,loop"])?;
             let from =
-                File::open(uefi.at.join(UEFI_FILE)).with_context(|| format!("{UEFI} has no {UEFI_FILE}"))?;
+                File::open(uefi.at.join(UEFI_FILE)).with_context(|| format!("{UEFI} does not contain {UEFI_FILE}"))?;
             let mut written = target(to)?;
             self.compare(&format!("uefi/{UEFI_FILE}"), from, &mut written, |_| Ok(()))?;
             written.sync_all().with_context(|| format!("cannot write {}", to.display()))?;
@@ -85,35 +85,36 @@ impl Source {
         copied
     }
 
-    /// The root on a partition, read again and compared.
+    /// Writes the root file system to a partition, then reads it back and verifies it.
     pub(super) fn write_root(&self, partition: &str, told: &mut Told) -> Result<()> {
-        told.step("the root")?;
+        told.step("writing the root file system")?;
         self.copy("live/root.img", Path::new(partition), Some(told))?;
-        told.step("the root is read again and compared")?;
+        told.step("verifying the root file system")?;
         let (hash, offset) = self.verity()?;
         run("veritysetup", &["verify", partition, partition, &hash, &format!("--hash-offset={offset}")])
-            .context("the disk does not give back what was written: it is bad")?;
+            .context("the data read back differs from the data written: the disk is faulty")?;
         Ok(())
     }
 
-    /// The root's hash, and where its tree begins.
+    /// Returns the dm-verity root hash and the offset of the hash tree.
     pub(super) fn verity(&self) -> Result<(String, String)> {
         let text = self.options()?;
         let option =
             |name: &str| text.split_whitespace().find_map(|word| word.strip_prefix(name)).map(str::to_owned);
-        option("elpis.roothash=").zip(option("elpis.offset=")).context("the image names no root")
+        option("elpis.roothash=").zip(option("elpis.offset=")).context("the image specifies no root file system")
     }
 
-    /// Options of its kernel.
+    /// Returns the image's kernel options.
     pub(super) fn options(&self) -> Result<String> {
-        let text = String::from_utf8(self.bytes("boot/disk/options")?).context("the kernel's options")?;
+        let text = String::from_utf8(self.bytes("boot/disk/options")?).context("cannot read the kernel options")?;
         Ok(text.trim().to_owned())
     }
 
-    /// Kernel, initrd and their options for GRUB, in the folder of a slot; the file that starts them last.
+    /// Writes the kernel, initrd and kernel options for GRUB to a slot's directory. The script that boots
+    /// them is written last.
     pub(super) fn write_bios(&self, boot: &Path, letter: &str) -> Result<()> {
         let folder = boot.join(letter);
-        fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         self.copy("live/vmlinuz", &folder.join("vmlinuz"), None)?;
         self.copy("live/initrd.img", &folder.join("initrd.img"), None)?;
         let options = self.options()?;
@@ -127,17 +128,17 @@ impl Source {
         let extent = if name == UEFI {
             let mut first = vec![0; 512];
             image.read_exact(&mut first).with_context(|| format!("cannot read {}", self.at.display()))?;
-            let (at, bytes) = medium_boot_part(&first).context("the image has no part for UEFI")?;
-            // Longer by what fills its last blocks.
+            let (at, bytes) = medium_boot_part(&first).context("the image has no EFI partition")?;
+            // The partition is longer than the file, because its last blocks are padded.
             Extent { at, bytes: bytes.min(self.manifest.wanted(UEFI)?.bytes) }
         } else {
-            find_file(&mut image, name).with_context(|| format!("the image's {name}"))?
+            find_file(&mut image, name).with_context(|| format!("cannot locate {name} in the image"))?
         };
         image.seek(SeekFrom::Start(extent.at))?;
         self.compare(name, image.take(extent.bytes), to, at)
     }
 
-    /// Copies what the list names; it must be what was signed.
+    /// Copies a file that the manifest lists, and verifies its size and hash.
     fn compare(
         &self,
         name: &str,
@@ -151,19 +152,19 @@ impl Source {
         loop {
             let read = source
                 .read(&mut buffer)
-                .with_context(|| format!("cannot read {name}: is the medium bad?"))?;
+                .with_context(|| format!("cannot read {name} (the medium may be faulty)"))?;
             if read == 0 {
                 break;
             }
             digest.update(&buffer[..read]);
-            to.write_all(&buffer[..read]).with_context(|| format!("cannot write what {name} holds"))?;
+            to.write_all(&buffer[..read]).with_context(|| format!("cannot write the contents of {name}"))?;
             done += read as u64;
             at(done * 100 / wanted.bytes.max(1))?;
         }
         let hash: String = digest.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         ensure!(
             done == wanted.bytes && hash == wanted.hash,
-            "{name} is not what was signed: the image is damaged"
+            "{name} does not match the signed manifest: the image is corrupt"
         );
         Ok(())
     }
@@ -174,7 +175,7 @@ fn target(to: &Path) -> Result<File> {
     opened.with_context(|| format!("cannot write {}", to.display()))
 }
 
-/// The medium that this machine can be updated from: in the drive, on a stick.
+/// Finds a medium to update from, in an optical or USB drive.
 pub(super) fn find() -> Result<Source> {
     let listed = run("lsblk", &["--noheadings", "--raw", "--paths", "--output", "NAME,LABEL,FSTYPE"])?;
     let media = listed.lines().filter_map(|line| line.strip_suffix(" ELPIS iso9660"));
@@ -188,7 +189,7 @@ pub(super) fn find() -> Result<Source> {
     match why {
         Some(why) => Err(why),
         None => {
-            bail!("there is no medium with Elpis: put the new image in the drive, or a stick that holds it")
+            bail!("no Elpis medium found: insert a disc or USB drive with the new image")
         }
     }
 }

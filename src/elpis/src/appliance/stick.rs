@@ -1,5 +1,6 @@
-//! Answers on a stick: the file `elpis.txt` on a FAT file system called `ELPIS`. Whoever is at the machine can put any stick
-//! in, so its file system is read by this program, in a unit without rights, and never mounted.
+//! Boot configuration from a USB drive: the file `elpis.txt` on a FAT file system labeled `ELPIS`. Anyone
+//! with physical access can insert any drive, so the file system is never mounted. This program parses it in
+//! an unprivileged unit instead.
 
 use super::tools::run;
 use super::{ANSWERS, COMMAND_LINE, join, ssh};
@@ -13,23 +14,23 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The file's name, in the first folder of the stick.
+/// Name of the file in the root directory of the drive.
 const NAME: &str = "elpis.txt";
-/// What was read, and why nothing could be: this start's.
+/// Results of the current boot: the file that was read, and the error if reading failed.
 const READ: &str = "/run/elpis-stick/elpis.txt";
 const FAILED: &str = "/run/elpis-stick/failed";
-/// What was wrong in it, one a line; there once it was taken.
+/// Errors in the file, one per line. Its existence shows that the configuration has been applied.
 const TAKEN: &str = "/run/elpis-setup/stick";
-/// There once the node agent has run here.
+/// File that exists once the node daemon has run on this machine.
 const NODE: &str = "/var/lib/elpis/node.json";
-/// Drivers of sticks: the kernel waits for a second before it asks one for its disks.
+/// USB storage drivers. The kernel waits one second before it scans a USB drive for disks.
 const DRIVERS: [&str; 2] = ["/sys/bus/usb/drivers/usb-storage", "/sys/bus/usb/drivers/uas"];
 const SLOW: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Looks for a stick and leaves what it says for the unit that gives this machine name and address.
+/// Searches for a USB drive and saves its configuration file for the unit that sets up the name and address.
 pub(super) fn read() -> Result<()> {
-    // Whatever it still waits for, what is there is looked at.
+    // Even if udev times out, continue with the devices that are present.
     let settle = || {
         if let Err(error) = run("udevadm", &["settle", "--timeout=10"]) {
             eprintln!("elpis: {error:#}");
@@ -44,17 +45,18 @@ pub(super) fn read() -> Result<()> {
     let listed = run("lsblk", &["--noheadings", "--raw", "--paths", "--output", "NAME,LABEL,FSTYPE"])?;
     for device in listed.lines().filter_map(|line| line.strip_suffix(" ELPIS vfat")) {
         let disk = File::open(device).with_context(|| format!("cannot open {device}"));
-        // A stick may hold anything, and the library ends this process at what it does not expect.
+        // Record an error first: a drive can contain anything, and the FAT library aborts the process on
+        // unexpected data.
         let failed = |why: &str| {
-            let text = format!("the stick in {device}: {why}");
+            let text = format!("USB drive {device}: {why}");
             fs::write(FAILED, text).with_context(|| format!("cannot write {FAILED}"))
         };
-        failed("its file system is damaged: make it anew")?;
+        failed("the file system is corrupt: reformat the drive")?;
         let read = disk.and_then(file_of);
         fs::remove_file(FAILED).with_context(|| format!("cannot remove {FAILED}"))?;
         match read {
             Ok(Some(bytes)) => {
-                println!("{NAME} is taken from {device}");
+                println!("using {NAME} from {device}");
                 return fs::write(READ, bytes).with_context(|| format!("cannot write {READ}"));
             }
             Ok(None) => println!("{device} has no {NAME}"),
@@ -67,25 +69,27 @@ pub(super) fn read() -> Result<()> {
     Ok(())
 }
 
-/// Sticks that the kernel has found, whether their disks are there yet or not.
+/// Returns the USB drives that the kernel has detected, whether or not their disks have appeared yet.
 fn sticks() -> Vec<PathBuf> {
     let drivers = DRIVERS.iter().filter_map(|driver| fs::read_dir(driver).ok());
     let links = drivers.flatten().flatten().map(|entry| entry.path());
-    // An interface of a device, as 1-2:1.0.
+    // A device interface, such as 1-2:1.0.
     links.filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(':'))).collect()
 }
 
-/// Whether a disk is in the folder, as `host6/target6:0:0/6:0:0:0/block` of a stick.
+/// Returns whether the sysfs directory contains a disk, such as `host6/target6:0:0/6:0:0:0/block` for a USB
+/// drive.
 fn has_disk(folder: &Path, depth: u8) -> bool {
     let Ok(entries) = fs::read_dir(folder) else { return false };
     let mut folders = entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     folders.any(|entry| entry.file_name() == "block" || (depth > 0 && has_disk(&entry.path(), depth - 1)))
 }
 
-/// The file on a FAT file system, one byte longer than allowed at most; `None` = it has none.
+/// Reads the configuration file from a FAT file system, up to one byte more than the size limit. Returns
+/// `None` if the file does not exist.
 fn file_of(mut disk: File) -> Result<Option<Vec<u8>>> {
     disk.rewind()?;
-    let system = FileSystem::new(disk, FsOptions::new()).context("its file system cannot be read")?;
+    let system = FileSystem::new(disk, FsOptions::new()).context("cannot read the file system")?;
     let file = match system.root_dir().open_file(NAME) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -96,7 +100,7 @@ fn file_of(mut disk: File) -> Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// What the stick says, and what is wrong with all of it.
+/// Returns the options from the USB drive, and any errors that affect the file as a whole.
 pub(super) fn said() -> (Vec<Said>, Vec<String>) {
     let failed = fs::read_to_string(FAILED).ok().into_iter();
     match fs::read(READ) {
@@ -109,15 +113,16 @@ pub(super) fn said() -> (Vec<Said>, Vec<String>) {
     }
 }
 
-/// Makes what the stick says this machine's own answers, once a start: what a person types at the screen later holds. What
-/// goes wrong is for the screen, and stops nothing.
+/// Merges the options from the USB drive into the persisted boot configuration. This happens once per boot,
+/// so that later changes on the screen take precedence. Errors are shown on the screen and do not stop the
+/// boot.
 pub(super) fn take() {
     if Path::new(TAKEN).exists() {
         return;
     }
     let mut wrong =
-        keep().unwrap_or_else(|error| vec![format!("the stick's answers are not taken: {error:#}")]);
-    wrong.extend(let_in().unwrap_or_else(|error| Some(format!("there is no SSH: {error:#}"))));
+        keep().unwrap_or_else(|error| vec![format!("cannot apply the configuration from the USB drive: {error:#}")]);
+    wrong.extend(let_in().unwrap_or_else(|error| Some(format!("cannot enable SSH: {error:#}"))));
     for text in &wrong {
         eprintln!("elpis: {text}");
     }
@@ -126,8 +131,9 @@ pub(super) fn take() {
     }
 }
 
-/// Who may log in by SSH, as the kernel's command line or the stick of a new machine has it. Whoever can put a stick into a
-/// node and restart it gets no shell by that. The answer is what was wrong with it.
+/// Authorizes the SSH keys from the kernel command line or, on a new machine only, from the USB drive.
+/// Inserting a drive into an existing node and restarting it must not give shell access. Returns a message if
+/// the keys were rejected.
 fn let_in() -> Result<Option<String>> {
     let line = fs::read_to_string(COMMAND_LINE).with_context(|| format!("cannot read {COMMAND_LINE}"))?;
     let (line, stick) = (Answers::parse(&line).0.ssh, Answers::read(&said().0).0.ssh);
@@ -137,14 +143,14 @@ fn let_in() -> Result<Option<String>> {
         return Ok(None);
     }
     if by_stick && Path::new(NODE).exists() {
-        let why = "this machine is a node already: `elpis appliance ssh`, typed there, says who may log in";
+        let why = "this machine is already a node: run `elpis appliance ssh` on it to change the SSH keys";
         return Ok(Some(format!("{NAME}: {why}")));
     }
     ssh::let_in(&keys)?;
     Ok(None)
 }
 
-/// The answer is what was wrong with them.
+/// Persists the options from the USB drive and returns their errors.
 fn keep() -> Result<Vec<String>> {
     let (said, mut wrong) = said();
     if !said.is_empty() {
@@ -159,40 +165,43 @@ fn keep() -> Result<Vec<String>> {
     Ok(wrong)
 }
 
-/// PURE: the answers that are kept, with what a stick says. A node that has been in a cluster, `old`, has name and address
-/// there: they are given once or by a person, and a stick that was made for another machine must not change them.
+/// Merges the options from a USB drive into the stored configuration. `is_existing_node` means that the node
+/// has been in a cluster, which knows it by its name and address. Those are set only once or by a user, and a
+/// drive prepared for another machine must not change them.
 fn merged(kept: &str, said: Vec<Said>, old: bool) -> (Answers, Vec<String>) {
     let mut answers = Answers::parse(kept).0;
     let (told, _) = Answers::read(&said);
     if told.address.is_some() {
-        // Its gateway goes with it.
+        // A new address also replaces the gateway.
         answers.address = None;
     }
     let (mut new, mut wrong) = Answers::read(&[on_line(&answers.options()), said].concat());
     if old {
         let (kept, _) = Answers::parse(kept);
-        // The stick that it was installed with may have stayed in.
+        // The drive used for the installation may still be inserted, so only different values are an error.
         let moves = told.address.is_some() && told.address != kept.address;
         if moves || (told.join.is_some() && told.join != kept.join) {
             wrong.push(format!(
-                "{NAME}: this machine is a node already: of the rest, ntp, logs, updates, timezone and plain alone are taken"
+                "{NAME}: this machine is already a node: only ntp, logs, updates, timezone and plain \
+                 were applied"
             ));
         }
         let Answers { ntp, logs, updates, plain, timezone, .. } = new;
         new = Answers { ntp, logs, updates, plain, timezone, ..kept };
     } else if told.install.is_some_and(|choice| choice.erase) {
-        wrong.push(format!("{NAME}: a disk that holds something is erased by a person at the screen alone"));
+        wrong.push(format!("{NAME}: a disk that is not empty can only be erased from the status screen"));
     }
     (new, wrong)
 }
 
-/// The disk that the stick names to install on. It stays in over restarts, so nothing is ever erased for it.
+/// Returns the install target from the USB drive. The drive stays inserted across restarts, so `erase` is
+/// always ignored.
 pub(super) fn install() -> Option<Choice> {
     let choice = Answers::read(&said().0).0.install?;
     Some(Choice { erase: false, ..choice })
 }
 
-/// What was wrong with it, for the screen.
+/// Returns the errors in the USB configuration, for the screen.
 pub(super) fn mistakes() -> Vec<String> {
     fs::read_to_string(TAKEN).unwrap_or_default().lines().map(str::to_owned).collect()
 }
@@ -228,12 +237,12 @@ mod tests {
         let file = "name = south\naddress = 10.0.1.9/24\nntp = b\ninstall = vda erase";
         let (new, wrong) = merged(kept, said(file), false);
         assert_eq!(new.options(), "elpis.name=south\nelpis.address=10.0.1.9/24\nelpis.ntp=b\n");
-        assert!(wrong.len() == 1 && wrong[0].contains("erased by a person"), "{wrong:?}");
+        assert!(wrong.len() == 1 && wrong[0].contains("only be erased from the status screen"), "{wrong:?}");
         let (new, wrong) = merged(kept, said(file), true);
         assert_eq!(new.options(), "elpis.address=10.0.0.1/24\nelpis.gateway=10.0.0.254\nelpis.ntp=b\n");
-        assert!(wrong.len() == 1 && wrong[0].contains("a node already"), "{wrong:?}");
+        assert!(wrong.len() == 1 && wrong[0].contains("already a node"), "{wrong:?}");
         let (_, wrong) = merged(kept, said("address = 10.0.0.1/24\ngateway = 10.0.0.254"), true);
-        assert!(wrong.is_empty(), "its own stick stayed in: {wrong:?}");
+        assert!(wrong.is_empty(), "the node's own drive is still inserted: {wrong:?}");
         let (new, wrong) = merged(kept, said("gateway = 10.0.0.253\njoin = a b:1"), false);
         assert_eq!(new.address.and_then(|address| address.gateway).unwrap().to_string(), "10.0.0.253");
         assert!(wrong.len() == 1 && wrong[0].contains("line 2"), "{wrong:?}");

@@ -1,4 +1,5 @@
-//! What installing and updating share: programs of the system, mounts for a while, progress that the screen reads.
+//! Helpers shared by installation and update: running system programs, temporary mounts, and progress
+//! reporting for the screen.
 
 use anyhow::{Context, Result, ensure};
 use elpis_appliance::install::Progress;
@@ -6,20 +7,21 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Also where what is written is mounted meanwhile.
+/// Runtime directory. File systems are also mounted here while they are being written.
 pub(super) const WORK: &str = "/run/elpis-appliance";
 const PROGRESS: &str = "/run/elpis-appliance/progress.json";
 
-/// How far the last work on a disk is; `None` = there was none since the start.
+/// Returns the progress of the last disk operation, or `None` if there has been none since boot.
 pub(super) fn progress() -> Option<Progress> {
     serde_json::from_slice(&fs::read(PROGRESS).ok()?).ok()
 }
 
-/// Does the work, and writes down how it ended. One at a time: a person and a rollout may want the same slot.
+/// Runs a disk operation and records its result. A lock allows only one at a time, because a user and a
+/// rollout may target the same slot.
 pub(super) fn told(progress: Progress, work: impl FnOnce(&mut Told) -> Result<()>) -> Result<()> {
     let lock = Path::new(WORK).join("lock");
-    let lock = fs::File::create(&lock).with_context(|| format!("cannot make {}", lock.display()))?;
-    ensure!(lock.try_lock().is_ok(), "something is done on the disk already: wait for it");
+    let lock = fs::File::create(&lock).with_context(|| format!("cannot create {}", lock.display()))?;
+    ensure!(lock.try_lock().is_ok(), "a disk operation is already in progress: wait for it to finish");
     let mut told = Told { progress };
     told.keep()?;
     let done = work(&mut told);
@@ -31,7 +33,7 @@ pub(super) fn told(progress: Progress, work: impl FnOnce(&mut Told) -> Result<()
     done
 }
 
-/// A file system that is mounted for a while.
+/// A temporarily mounted file system, unmounted on drop.
 pub(super) struct Mounted {
     pub(super) at: PathBuf,
 }
@@ -45,7 +47,7 @@ impl Mounted {
         Ok(Mounted { at })
     }
 
-    /// Everything is on the disk after it.
+    /// Unmounts the file system, which flushes all data to the disk.
     pub(super) fn end(self) -> Result<()> {
         run("umount", &[&self.at.display().to_string()]).map(drop)
     }
@@ -53,12 +55,12 @@ impl Mounted {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // After an error; after `end` there is nothing to do.
+        // Cleans up after an error. After `unmount`, this has no effect.
         let _ = Command::new("umount").arg(&self.at).output();
     }
 }
 
-/// Progress, and the file that the screen reads.
+/// Tracks progress and writes it to the file that the screen reads.
 pub(super) struct Told {
     pub(super) progress: Progress,
 }
@@ -86,14 +88,14 @@ pub(super) fn run(program: &str, arguments: &[&str]) -> Result<String> {
     let done = Command::new(program)
         .args(arguments)
         .output()
-        .with_context(|| format!("{program} cannot be started"))?;
+        .with_context(|| format!("cannot start {program}"))?;
     let said = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success(), "{program} {} failed: {}", arguments.join(" "), said.trim());
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
-/// The last errors of the kernel and the last warnings of our units since the start, each oldest first; of a unit that
-/// failed all that it said last.
+/// Returns the latest kernel errors and the latest warnings of the Elpis units since boot, each oldest first.
+/// For a failed unit, also returns its last lines of any priority.
 pub(super) fn log() -> Result<Vec<String>> {
     let common = ["--quiet", "--no-pager", "--boot", "--no-hostname"];
     let of = |more: &[&str]| run("journalctl", &[&common, more].concat());
@@ -106,11 +108,11 @@ pub(super) fn log() -> Result<Vec<String>> {
     Ok([kernel, ours, failed].iter().flat_map(|said| said.lines()).map(str::to_owned).collect())
 }
 
-/// A unit of ours that failed.
+/// Returns the name of a failed Elpis unit, if any.
 pub(super) fn failed_unit() -> Option<String> {
     let said = run("systemctl", &["list-units", "--failed", "--plain", "--no-legend", "elpis-*"]).ok()?;
     let mut units = said.lines().filter_map(|line| line.split_whitespace().next());
-    // A stick stops nothing, nor does a shell that somebody left.
+    // Ignore the USB configuration unit and ended login shells, whose failure does not block startup.
     units
         .find(|unit| !["elpis-stick", "elpis-login@"].iter().any(|name| unit.starts_with(name)))
         .map(str::to_owned)

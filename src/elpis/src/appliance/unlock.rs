@@ -1,5 +1,6 @@
-//! The state's encryption: LUKS on both parts of it, with the same keys. At a start the TPM opens them, or what a person
-//! types at the screen. Keys go to the programs by files in memory that only root reads.
+//! Encryption of the state: LUKS on both partitions, with the same keys. At boot, they are unlocked by the
+//! TPM or by a key entered on the screen. Keys are passed to external programs through in-memory files that
+//! only root can read.
 
 use super::tools::{WORK, run};
 use super::{STATE, join, update};
@@ -15,45 +16,48 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Parts whose content is encrypted: state and data.
+/// The encrypted partitions: state and data.
 const PARTS: [u32; 2] = [5, 6];
 const UNIT: &str = "elpis-unlock.service";
-/// In the state: the recovery key, until a person has asked for it there.
+/// File in the state directory that holds the recovery key until a user has viewed it.
 pub(super) const RECOVERY: &str = "recovery.key";
-/// For the screen: the recovery key of an installation by hand.
+/// Runtime file with the recovery key of an interactive installation, for the screen.
 const SHOWN: &str = "recovery.key";
-/// What a person typed, for the unit.
+/// Runtime file that passes the entered key to the unit.
 const TYPED: &str = "typed.key";
-/// Why the disk is not open.
+/// Runtime file with the reason why the disk is locked.
 const LOCKED: &str = "locked.json";
-/// The disk was opened by hand; its file systems are checked and mounted.
+/// Runtime file that records when the disk was unlocked manually. Its file systems are then checked and
+/// mounted.
 const OPENED: &str = "opened";
-/// So long that may take.
+/// Maximum time for checking and mounting the file systems, in milliseconds.
 const MOUNTS_MS: i64 = 120_000;
-/// The firmware says that there is a TPM 2.0.
+/// ACPI table that exists if the firmware reports a TPM 2.0.
 const ANNOUNCED: &str = "/sys/firmware/acpi/tables/TPM2";
 const TPM: &str = "/dev/tpmrm0";
-/// Before systemd gives the unit up: the screen then says what to do.
+/// Timeout for TPM operations. It expires before systemd's timeout for the unit, so that the screen can show
+/// instructions.
 const ANSWERS: Duration = Duration::from_secs(60);
-/// For its driver.
+/// Time to wait for the TPM driver.
 const APPEARS: Duration = Duration::from_secs(20);
-/// In the header of a disk that a TPM opens, also while none does.
+/// Marker in the LUKS header of a disk that is meant to be unlocked by a TPM, even while no TPM is enrolled.
 const BY_TPM: &str = "elpis-tpm";
-/// Secure Boot: whether it is on, its keys, and who signed what was started. The same for all images of one builder.
+/// PCR 7 covers Secure Boot: whether it is enabled, its keys, and the signer of the booted image. The value
+/// is the same for all images from one builder.
 const PCRS: &str = "--tpm2-pcrs=7";
 
 fn file(name: &str) -> PathBuf {
     Path::new(WORK).join(name)
 }
 
-/// A key for a program; gone with the value.
+/// A temporary key file for an external program, removed on drop.
 struct KeyFile(PathBuf);
 
 impl KeyFile {
     fn new(key: &str) -> Result<KeyFile> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let file = KeyFile(file(&format!("program-{}.key", NEXT.fetch_add(1, Relaxed))));
-        write_whole(&file.0, key.as_bytes(), 0o600).context("cannot hand the key over")?;
+        write_whole(&file.0, key.as_bytes(), 0o600).context("cannot write the key file")?;
         Ok(file)
     }
 
@@ -68,7 +72,7 @@ impl Drop for KeyFile {
     }
 }
 
-/// Parts of a disk that are open for a while.
+/// Temporarily unlocked partitions, closed on drop.
 pub(super) struct Opened(Vec<&'static str>);
 
 impl Drop for Opened {
@@ -85,18 +89,18 @@ fn label(part: u32) -> &'static str {
     LAYOUT.iter().find(|one| one.number == part).map_or("", |one| one.label)
 }
 
-/// Where a part's file system lies when it is encrypted.
+/// Returns the device that holds the file system of an encrypted partition.
 pub(super) fn mapped(part: u32) -> String {
     format!("/dev/mapper/{}", label(part))
 }
 
-/// Makes the parts for the state encrypted and opens them. `passphrase`: without one the TPM opens them, and the recovery
-/// key is returned.
+/// Encrypts and unlocks the state and data partitions. Without a `passphrase`, enrolls the TPM and returns
+/// the recovery key.
 pub(super) fn encrypt(disk: &str, passphrase: Option<&str>) -> Result<(Opened, Option<String>)> {
     let made = passphrase.is_none().then(made_key).transpose()?;
     let key = KeyFile::new(passphrase.or(made.as_deref()).unwrap_or_default())?;
     let by_file = key.option("--key-file");
-    // A passphrase can be guessed, so that each try must cost time; 16 random bytes cannot.
+    // A passphrase can be guessed, so each attempt must be slow. 16 random bytes cannot.
     let slow: &[&str] = match passphrase {
         Some(_) => &["--pbkdf=argon2id", "--pbkdf-memory=262144"],
         None => &["--pbkdf=pbkdf2", "--pbkdf-force-iterations=1000"],
@@ -119,95 +123,98 @@ pub(super) fn encrypt(disk: &str, passphrase: Option<&str>) -> Result<(Opened, O
 
 fn made_key() -> Result<String> {
     let mut random = [0; RECOVERY_BYTES];
-    rand::fill(&mut random).ok().context("the system gives no random numbers")?;
+    rand::fill(&mut random).ok().context("cannot generate random numbers")?;
     Ok(recovery_key(&random))
 }
 
-/// Has this machine's TPM open a part, as long as Secure Boot stays as it is now.
+/// Enrolls this machine's TPM to unlock a partition, as long as the Secure Boot state is unchanged.
 fn seal(device: &str, key: &KeyFile) -> Result<()> {
     let key = key.option("--unlock-key-file");
     run("systemd-cryptenroll", &[&key, "--tpm2-device=auto", PCRS, device]).map(drop)
 }
 
-/// The same for a part that another TPM opened, or this one before Secure Boot was changed.
+/// Enrolls the TPM again, for a partition that was sealed by another TPM or before Secure Boot was changed.
 fn seal_anew(device: &str, key: &KeyFile) -> Result<()> {
-    // First: systemd takes what another TPM has sealed to the same state for done.
+    // Wipe the old slot first: systemd would treat another TPM's enrollment for the same state as already
+    // done.
     run("systemd-cryptenroll", &[&key.option("--unlock-key-file"), "--wipe-slot=tpm2", device])?;
     needs_tpm()?;
     seal(device, key)
 }
 
-/// Waits for its driver, where the firmware says that there is one.
+/// Checks that a TPM is available, waiting for its driver if the firmware reports one.
 pub(super) fn needs_tpm() -> Result<()> {
     let begin = Instant::now();
     while Path::new(ANNOUNCED).exists() && !Path::new(TPM).exists() && begin.elapsed() < APPEARS {
         sleep(Duration::from_millis(100));
     }
-    ensure!(Path::new(TPM).exists(), "this machine has no TPM 2.0, or it is off in the firmware's menu");
+    ensure!(Path::new(TPM).exists(), "this machine has no TPM 2.0, or it is disabled in the firmware settings");
     Ok(())
 }
 
-/// Keeps the recovery key for who looks for it: on the screen until the restart, and on the disk.
+/// Stores the recovery key for the user to view: in `state` on the disk if given, otherwise for the screen
+/// until the next restart.
 pub(super) fn keep(key: &str, state: Option<&Path>) -> Result<()> {
     let path = state.map_or_else(|| file(SHOWN), |state| state.join(RECOVERY));
-    write_whole(&path, key.as_bytes(), 0o600).context("cannot keep the recovery key")
+    write_whole(&path, key.as_bytes(), 0o600).context("cannot save the recovery key")
 }
 
-/// What an earlier installation showed opens nothing any more.
+/// Removes the displayed recovery key of an earlier installation, which is no longer valid.
 pub(super) fn forget_shown() -> Result<()> {
-    elpis_node_api::durable::remove(&file(SHOWN)).context("cannot forget an earlier recovery key")
+    elpis_node_api::durable::remove(&file(SHOWN)).context("cannot remove the previous recovery key")
 }
 
-/// Of the disk that was just installed on.
+/// Returns the recovery key of the disk that was just installed on.
 pub(super) fn shown() -> Option<String> {
     fs::read_to_string(file(SHOWN)).ok()
 }
 
-/// Nobody has asked for the key of this machine's disk yet.
+/// Returns whether the recovery key of this machine's disk has yet to be viewed.
 pub(super) fn is_unseen() -> bool {
     Path::new(STATE).join(RECOVERY).exists()
 }
 
-/// Gives the recovery key to `show`; afterwards it is on this machine no more.
+/// Passes the recovery key to `show`, then deletes it from this machine.
 pub(super) fn show_recovery_key<T>(show: impl FnOnce(&str) -> T) -> Result<T> {
     let path = Path::new(STATE).join(RECOVERY);
     let key = fs::read_to_string(&path).context(
-        "there is none to show: the disk is not encrypted for its TPM, or somebody has seen its key",
+        "no recovery key to show: the disk is not encrypted with the TPM, or the key has already been \
+         viewed",
     )?;
     let shown = show(&key);
-    elpis_node_api::durable::remove(&path).context("cannot forget the recovery key")?;
+    elpis_node_api::durable::remove(&path).context("cannot remove the recovery key")?;
     Ok(shown)
 }
 
-/// Opens the disk at a start: with what a person typed, else by the TPM.
+/// Unlocks the disk at boot, with the entered key if there is one, otherwise with the TPM.
 pub(super) fn open() -> Result<()> {
     let (disk, _) = update::running()?;
     let typed = fs::read_to_string(file(TYPED)).ok();
     let _ = fs::remove_file(file(TYPED));
-    // One that cannot be read is not locked but lost: the screen says so.
+    // A disk with an unreadable header is damaged rather than locked, and the screen reports it as such.
     let header = run("cryptsetup", &["luksDump", &part_device(&disk, PARTS[0])])?;
     let by = if header.contains(BY_TPM) { Unlock::Tpm } else { Unlock::Passphrase };
     let done = match &typed {
         Some(typed) => by_key(&disk, typed, by),
-        None if by == Unlock::Tpm => within(ANSWERS, "the TPM does not answer", move || by_tpm(&disk)),
-        None => Err(anyhow!("it waits for its passphrase")),
+        None if by == Unlock::Tpm => within(ANSWERS, "the TPM is not responding", move || by_tpm(&disk)),
+        None => Err(anyhow!("waiting for the passphrase")),
     };
     if let Err(error) = &done {
-        // What the programs said stands in the journal.
+        // Show only the top-level error. The output of the external programs is in the journal.
         let why = (typed.is_some() || by == Unlock::Tpm).then(|| error.to_string());
         let locked = serde_json::to_vec(&Locked { by, why })?;
-        write_whole(&file(LOCKED), &locked, 0o644).context("cannot say why the disk is locked")?;
+        write_whole(&file(LOCKED), &locked, 0o644).context("cannot record why the disk is locked")?;
         return done;
     }
     if typed.is_some() {
         fs::write(file(OPENED), elpis_node_api::boottime_ms().to_string())
-            .context("cannot say that the disk is open")?;
+            .context("cannot record that the disk is unlocked")?;
     }
     let _ = fs::remove_file(file(LOCKED));
     done
 }
 
-/// Does it as long as that takes, and no longer: what hangs is left behind, and ends with this process.
+/// Runs `work` with a timeout. A thread that hangs is abandoned and ends with this process.
 fn within(
     limit: Duration,
     why: &'static str,
@@ -218,46 +225,50 @@ fn within(
     told.recv_timeout(limit).unwrap_or_else(|_| Err(anyhow!(why)))
 }
 
-/// Parts that are not open yet.
+/// Returns the partitions that are still locked.
 fn closed() -> impl Iterator<Item = u32> {
     PARTS.into_iter().filter(|part| !Path::new(&mapped(*part)).exists())
 }
 
-/// `TPM2_DictionaryAttackLockReset`, allowed by the empty password that nobody has changed (TPM 2.0 library, part 3, 25.2):
-/// sessions, length, command; the lockout's handle; length of what allows it, a password, no nonce, no attributes, empty.
+/// `TPM2_DictionaryAttackLockReset`, authorized by the default empty password (TPM 2.0 Library, Part 3,
+/// section 25.2). The fields are: the sessions tag, length and command code; the lockout handle; the
+/// authorization size, password session handle, empty nonce, no attributes and empty password.
 const LOCK_RESET: [u8; 27] = [
     0x80, 0x02, 0, 0, 0, 27, 0, 0, 0x01, 0x39, 0x40, 0, 0, 0x0a, 0, 0, 0, 9, 0x40, 0, 0, 0x09, 0, 0, 0, 0, 0,
 ];
 
-/// A TPM counts each power cut as an attack, and after some of them, an emulated one after three, opens nothing for a while.
-/// Ours has no password that could be guessed.
+/// Resets the TPM's dictionary attack counter. A TPM counts every power loss as an attack and locks out
+/// temporarily after several, or after three if it is emulated. The reset is safe because the sealed key has
+/// no password that could be guessed.
 fn forgive() -> Result<()> {
     let mut tpm = fs::File::options().read(true).write(true).open(TPM)?;
     tpm.write_all(&LOCK_RESET)?;
     let mut answer = [0; 64];
     let length = tpm.read(&mut answer)?;
-    // Tag, length, code.
+    // The response consists of a tag, a length and the response code.
     let good = length >= 10 && answer[6..10] == [0; 4];
-    ensure!(good, "it answers {:02x?}", &answer[..length]);
+    ensure!(good, "unexpected TPM response {:02x?}", &answer[..length]);
     Ok(())
 }
 
 fn by_tpm(disk: &str) -> Result<()> {
     needs_tpm()?;
     if let Err(error) = forgive() {
-        eprintln!("elpis: the TPM goes on counting power cuts, and may rest after many: {error:#}");
+        eprintln!("elpis: cannot reset the TPM lockout counter, so many power losses may lock the TPM \
+         temporarily: {error:#}");
     }
     for part in closed() {
         let device = part_device(disk, part);
         run("cryptsetup", &["open", "--type=luks2", "--token-only", &device, label(part)]).context(
-            "the TPM does not open the disk: it is another one, Secure Boot or its keys were changed, or it rests after \
-             many power cuts, which a restart in an hour shows",
+            "the TPM cannot unlock the disk: it was replaced, Secure Boot or its keys changed, or it \
+             is locked out after many power losses (restart in an hour to check)",
         )?;
     }
     Ok(())
 }
 
-/// With the recovery key, the TPM opens the disk from the next start on.
+/// Unlocks the disk with an entered key. After a recovery key, the TPM is enrolled again so that it unlocks
+/// the disk from the next boot.
 fn by_key(disk: &str, typed: &str, by: Unlock) -> Result<()> {
     let keys = meant(typed);
     let mut opened = Vec::new();
@@ -269,35 +280,35 @@ fn by_key(disk: &str, typed: &str, by: Unlock) -> Result<()> {
             Ok::<_, anyhow::Error>(key)
         };
         let mut tried = keys.iter().map(fits);
-        let key = tried.find_map(Result::ok).context("what was typed does not open the disk")?;
+        let key = tried.find_map(Result::ok).context("wrong passphrase or recovery key")?;
         opened.push((device, key));
     }
-    // Last, for a TPM may hang.
+    // Do this last, because a TPM can hang.
     let seal = move || opened.iter().try_for_each(|(device, key)| seal_anew(device, key));
     if by == Unlock::Tpm
-        && let Err(error) = within(ANSWERS, "the TPM does not answer", seal)
+        && let Err(error) = within(ANSWERS, "the TPM is not responding", seal)
     {
-        eprintln!("elpis: the next start needs the recovery key again: {error:#}");
+        eprintln!("elpis: the next boot will require the recovery key again: {error:#}");
     }
     Ok(())
 }
 
-/// For the unit that installs.
+/// Stores the passphrase for the installation unit.
 pub(super) fn hand_passphrase(passphrase: &str) -> Result<()> {
-    write_whole(&file(TYPED), passphrase.as_bytes(), 0o600).context("cannot hand the passphrase over")
+    write_whole(&file(TYPED), passphrase.as_bytes(), 0o600).context("cannot pass on the passphrase")
 }
 
-/// What [`hand_passphrase`] left.
+/// Reads and removes the passphrase that [`store_passphrase`] stored.
 pub(super) fn handed_passphrase() -> Result<String> {
-    let passphrase = fs::read_to_string(file(TYPED)).context("there is no passphrase")?;
-    fs::remove_file(file(TYPED)).context("cannot forget the passphrase")?;
+    let passphrase = fs::read_to_string(file(TYPED)).context("no passphrase was provided")?;
+    fs::remove_file(file(TYPED)).context("cannot remove the passphrase file")?;
     Ok(passphrase)
 }
 
-/// A person's order: opens the disk with what was typed, and starts what waited for it.
+/// Unlocks the disk with the key that a user entered, and starts the units that were waiting for it.
 pub(super) fn order(typed: &str) -> Result<String> {
-    ensure!(locked().is_some(), "the disk is open, or this machine has no encrypted one");
-    write_whole(&file(TYPED), typed.as_bytes(), 0o600).context("cannot hand the key over")?;
+    ensure!(locked().is_some(), "the disk is already unlocked, or this machine has no encrypted disk");
+    write_whole(&file(TYPED), typed.as_bytes(), 0o600).context("cannot write the key file")?;
     if let Err(error) = join::systemctl(&["start", UNIT]) {
         return Err(match locked().and_then(|locked| locked.why) {
             Some(why) => anyhow!(why),
@@ -305,19 +316,19 @@ pub(super) fn order(typed: &str) -> Result<String> {
         });
     }
     join::systemctl(&["start", "--no-block", "default.target"])?;
-    // It was started without its sources.
+    // chrony was started without its sources file.
     join::systemctl(&["restart", "--no-block", "chrony"])?;
-    // Counts its two minutes from now.
+    // Restart the timer, so that its two minutes count from now.
     join::systemctl(&["restart", "--no-block", "elpis-audit.timer"])?;
-    Ok("the disk is open: the start goes on".to_owned())
+    Ok("the disk is unlocked: startup continues".to_owned())
 }
 
-/// Why the disk is not open.
+/// Returns the state of the locked disk, or `None` if it is not locked.
 pub(super) fn locked() -> Option<Locked> {
     serde_json::from_slice(&fs::read(file(LOCKED)).ok()?).ok()
 }
 
-/// The disk was opened by hand a moment ago.
+/// Returns whether the disk was just unlocked manually, so that its file systems may still be mounting.
 pub(super) fn mounts_soon() -> bool {
     let opened = fs::read_to_string(file(OPENED)).ok().and_then(|text| text.parse::<i64>().ok());
     opened.is_some_and(|at| elpis_node_api::boottime_ms() < at + MOUNTS_MS)
