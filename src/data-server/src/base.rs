@@ -1,4 +1,5 @@
-//! What both servers share: the link to the node agent, the database, the way into a session.
+//! State shared by all tasks of the data server: the link to the node daemon, the database connection and
+//! session setup.
 
 use crate::fence::{Raises, writer_name};
 use crate::health::Health;
@@ -16,32 +17,32 @@ use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// Pause before the database is tried again.
+/// Delay before a failed database operation is retried.
 const AGAIN: Duration = Duration::from_millis(200);
-/// How often a lease is looked for.
+/// Polling interval while waiting for a lease.
 const LEASE_POLL: Duration = Duration::from_millis(10);
 
-/// Alert rules, and what is broken above other agents.
+/// The alert configuration and the agent dependency state that a session starts with.
 pub(crate) type FirstAlerts = (Alerting, HashMap<AgentId, Above>);
 
-/// A server process that knows its node and has a database.
+/// The connections of a running data server to its node daemon and to the database.
 #[derive(Debug)]
 pub(crate) struct Base {
     pub(crate) link: Link,
     pub(crate) store: Store,
     pub(crate) health: Health,
-    /// Fence row of this process.
+    /// Name of this process's fence row.
     pub(crate) name: String,
     database_epoch: AtomicU64,
     raises: Mutex<Raises>,
 }
 
-/// How a session ended.
+/// The action to take after a session has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// Register again, read everything again.
+    /// Start a new session: register again and reload all state.
     Again,
-    /// The process ends.
+    /// Exit the process.
     End(Ended),
 }
 
@@ -59,10 +60,11 @@ fn ready(map: &Map) -> Option<&Database> {
 }
 
 impl Base {
-    /// Registers at the node agent and connects to the database as soon as there is one.
+    /// Registers with the node daemon and connects to the database as soon as one is ready.
     ///
-    /// Heartbeats and lease updates run on `link_runtime`, so a long turn of the main loop does not delay them. They stop when
-    /// the main loop reports no progress ([`elpis_node_api::Progress::expect_bumps`]).
+    /// Heartbeats and lease updates run on `link_runtime`, so a long iteration of the main loop does not
+    /// delay them. They stop when the main loop reports no progress
+    /// ([`elpis_node_api::Progress::expect_bumps`]).
     pub(crate) async fn start(
         socket: &Path,
         role: Role,
@@ -93,9 +95,9 @@ impl Base {
             let map = maps.borrow_and_update().clone();
             let Some(database) = ready(&map) else {
                 if !std::mem::replace(&mut said, true) {
-                    tracing::info!("waiting for a database that is set up");
+                    tracing::info!("waiting for the database to be ready");
                 }
-                // The stream never ends while the link lives.
+                // The watch stream stays open as long as the link exists, so the result can be ignored.
                 let _ = tokio::time::timeout(Duration::from_secs(1), maps.changed()).await;
                 continue;
             };
@@ -117,7 +119,8 @@ impl Base {
         }
     }
 
-    /// Waits for a lease and makes the fence row of this process say its session. Whatever was read before is void.
+    /// Waits for a lease and records its session in this process's fence row. All state read before this call
+    /// is invalid.
     pub(crate) async fn enter(&self, stop: &CancellationToken) -> Result<Writer, Ended> {
         tokio::select! {
             () = stop.cancelled() => Err(Ended::Stopped),
@@ -156,7 +159,7 @@ impl Base {
         }
     }
 
-    /// True when the map names another database than the one in use.
+    /// Returns whether the map specifies a database epoch other than the one in use.
     pub(crate) fn database_moved(&self, map: &Map) -> bool {
         ready(map).is_some_and(|database| database.epoch != self.database_epoch.load(Ordering::Relaxed))
     }
@@ -170,13 +173,16 @@ impl Base {
         Ok(())
     }
 
-    /// Whether that writer's session is over, or its database is another one by now, or has other accounts.
+    /// Returns whether the writer's session has ended, or the database or its accounts have changed.
     pub(crate) fn is_over(&self, writer: &Writer) -> bool {
         self.link.gate().lease().session != writer.session || self.database_moved(&self.link.map().borrow())
     }
 
-    /// Number to follow changes from, the settings, and alert rules: what is read before any shard; else what came in
-    /// between.
+    /// Reads the state that is needed before any shard is loaded: the last change sequence number, the
+    /// settings and the alert configuration. Retries until it succeeds.
+    ///
+    /// # Errors
+    /// If the session ends or the process has to exit first.
     pub(crate) async fn first_reads(
         &self,
         writer: &Writer,
@@ -210,7 +216,8 @@ impl Base {
         }
     }
 
-    /// Shuts writers of ended sessions out, as far as this map knows. Before state of a new shard is read.
+    /// Fences the writers of all sessions that have ended according to `map`. Must be called before a new
+    /// shard's state is read.
     pub(crate) async fn raise(&self, map: &Map) -> Result<(), elpis_store::StoreError> {
         let rows = {
             let raises = self.raises.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,8 @@
-//! The data server's process: its socket for sources, its sessions, and the lanes among which its shards are divided.
+//! The data server process: its socket for sources, its sessions, and the lanes among which its shards are
+//! divided.
 //!
-//! A lane is one sequence: readings of an agent are judged and committed in the order in which they came, a batch of many a
-//! transaction; while one batch is being written the next is prepared.
+//! A lane is a sequential pipeline. It evaluates and commits each agent's readings in order of arrival, with
+//! many readings per transaction. While one batch is being written, the lane builds the next.
 
 mod agents;
 pub(crate) mod alerts;
@@ -58,44 +59,44 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-/// Lanes = transactions at the same time.
+/// Number of lanes, and therefore of concurrent batch transactions.
 const LANES: u16 = 2;
-/// Messages of sources that wait for a lane.
+/// Capacity of each lane's queue of messages from sources.
 const FROM_SOURCES: usize = 16;
-/// How often the session is looked at.
+/// Interval between checks of the session and of the lanes' progress.
 const WATCH: Duration = Duration::from_millis(50);
-/// A lane that does not come round for this long is hung.
+/// A lane whose loop makes no progress for this long is considered hung.
 const STALL: Duration = Duration::from_secs(10);
-/// How long a session waits for the list of crashes.
+/// Maximum time that a new session waits for the crash records of other nodes.
 const FIRST_SYNC: Duration = Duration::from_secs(1);
-/// How long a stop may take to write what is there.
+/// Maximum time to write pending data during shutdown.
 const STOP_LIMIT: Duration = Duration::from_secs(3);
 
-/// What a data server is told at its start.
+/// Startup configuration of the data server.
 #[derive(Clone, Debug)]
 pub struct DataConfig {
-    /// `node.sock`.
+    /// Path of the node daemon's socket, `node.sock`.
     pub socket: PathBuf,
-    /// The spool that the tentacle server of this node fills.
+    /// The spool directory that this node's Tentacle server writes to.
     pub spool: PathBuf,
-    /// Whether the run ledger lists every execution.
+    /// Whether the run history lists every check execution.
     pub run_list: bool,
 }
 
-/// Runs until it is told to stop or superseded.
+/// Runs the data server until it is stopped or superseded.
 pub async fn run(config: DataConfig, stop: CancellationToken) -> Result<Ended, ServerError> {
     let caller = Handle::current();
     thread::own("data-server", move || serve(config, caller, stop)).await
 }
 
-/// What outlives sessions.
+/// State that outlives sessions.
 struct Server {
     base: Arc<Base>,
     spool: Spool,
     listener: Arc<UnixListener>,
-    /// Numbers of flushes are unique within the incarnation.
+    /// Counter for flush numbers, which must be unique within the incarnation.
     flushes: Arc<AtomicU64>,
-    /// A refused batch ends a session.
+    /// Kept across sessions, because a rejected batch ends the session.
     suspects: Arc<Suspects>,
     intake: Arc<Intake>,
 }
@@ -111,7 +112,7 @@ async fn serve(
     let listener = sources::listen(&socket).map_err(|source| ServerError::Listen { path: socket, source })?;
     let crashes = Crashes::open(&folder).map_err(|source| ServerError::Crashes { path: folder, source })?;
     let intake = Arc::new(Intake::new(crashes));
-    // Lanes with reading beside.
+    // Each lane needs connections for its writer and for its background reads.
     let connections = u32::from(LANES) * 3 + 1;
     let base = match Base::start(&config.socket, Role::DataServer, connections, &link_runtime, &stop).await? {
         Ok(base) => base,
@@ -131,7 +132,7 @@ async fn serve(
         session.cancel();
         server.base.health.forget_all();
         match turn {
-            Turn::Again => tracing::info!("the session is over; registering again"),
+            Turn::Again => tracing::info!("the session has ended; registering again"),
             Turn::End(ended) => return Ok(ended),
         }
     }
@@ -145,11 +146,12 @@ impl Server {
             Err(turn) => return turn,
         };
         if let Err(error) = self.intake.crashes.recover(base.link.cluster_now_ms().div_euclid(1000)) {
-            tracing::error!(%error, "cannot find out which reports were in progress at the last crash");
+            tracing::error!(%error, "cannot determine which reports were in progress at the last crash");
         }
-        // Before any report is read, so that a report that crashed a server twice is not processed again.
+        // Sync before any report is read, so that a report that has crashed a data server twice is not
+        // processed again.
         if tokio::time::timeout(FIRST_SYNC, self.intake.sync(base, &writer)).await.is_err() {
-            tracing::warn!("starting without the list of crashes on other nodes; the database is slow");
+            tracing::warn!("the database is slow; starting without the crash records of other nodes");
         }
         let syncing = self.intake.clone().sync_forever(base.clone(), writer.clone());
         tokio::task::spawn_local(within(session.clone(), syncing));
@@ -193,7 +195,7 @@ impl Server {
                 () = base.link.superseded() => return Turn::End(Ended::Superseded),
                 ended = lanes.join_next() => match ended {
                     None => return Turn::End(Ended::Stopped),
-                    // A lane ends when it is told to stop, or when its state is void.
+                    // A lane ends on shutdown, or when its in-memory state has become invalid.
                     Some(Ok(Turn::Again) | Err(_)) => return Turn::Again,
                     Some(Ok(Turn::End(_))) => {}
                 },
@@ -217,7 +219,7 @@ impl Server {
                     (*last, *since) = (count, now);
                 }
             }
-            // Files are parsed on other threads, whose hanging a lane does not notice.
+            // Reports are parsed on other threads, so a lane keeps making progress even if a parser hangs.
             let parses = self.intake.crashes.longest_in_progress() < STALL;
             if parses && beats.iter().all(|(_, _, since)| now - *since < STALL) {
                 progress.bump();

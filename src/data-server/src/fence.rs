@@ -1,24 +1,25 @@
-//! Which fence rows a new owner has to raise before it reads state. Pure.
+//! Determines which fence rows a new shard owner must raise before it reads state. No I/O.
 
 use elpis_node_api::{Map, NodeId, Role};
 use std::collections::BTreeMap;
 
-/// Roles whose writers touch the state of monitored agents.
+/// The roles whose writers modify the state of monitored agents.
 const ROLES: [Role; 2] = [Role::NetworkServer, Role::DataServer];
 
-/// Name of a writer's fence row.
+/// Returns the name of a writer's fence row.
 pub(crate) fn writer_name(node: &str, role: Role) -> String {
     format!("{node}/{}", role.as_str())
 }
 
-/// Sessions to which this process has raised other nodes' rows.
+/// The sessions to which this process has raised other nodes' fence rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Raises {
     raised: BTreeMap<String, u64>,
 }
 
 impl Raises {
-    /// Rows to raise before state is read under this map: those of every other node whose session grew.
+    /// Returns the rows to raise before reading state under this map: those of every other node whose session
+    /// has increased.
     pub(crate) fn needed(&self, map: &Map, me: NodeId) -> Vec<(String, u64)> {
         map.nodes
             .iter()
@@ -28,7 +29,7 @@ impl Raises {
             .collect()
     }
 
-    /// These rows stand.
+    /// Records that these rows have been raised.
     pub(crate) fn raised(&mut self, rows: &[(String, u64)]) {
         for (writer, session) in rows {
             let done = self.raised.entry(writer.clone()).or_default();

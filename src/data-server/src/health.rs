@@ -1,4 +1,5 @@
-//! Is the way to the database open? Two seconds of failure make the node unfit, so that its shards move.
+//! Tracks whether the database is reachable. After two seconds of failures the node is marked unhealthy, so
+//! that its shards move to other nodes.
 
 use elpis_node_api::Progress;
 use std::collections::BTreeMap;
@@ -7,14 +8,14 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a part may fail before the node is unfit.
+/// How long an operation may keep failing before the node is marked unhealthy.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Failures that end sooner are part of a database failover and do not count as write errors.
+/// Failures shorter than this are attributed to a database failover and do not count as write errors.
 const FAILOVER: Duration = Duration::from_secs(15);
-/// An answer may take so long.
+/// Response time above which the database is considered unavailable.
 const AWAY: Duration = Duration::from_secs(1);
 
-/// What each part of the server last knew of the database.
+/// The latest database status of each of the server's operations.
 #[derive(Debug)]
 pub(crate) struct Health {
     progress: Progress,
@@ -23,7 +24,7 @@ pub(crate) struct Health {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Since when, and why.
+    /// The failing operations, each with the time of its first failure and its latest error.
     failing: BTreeMap<&'static str, (Instant, String)>,
     unfit: bool,
 }
@@ -34,18 +35,19 @@ impl Health {
         Health { progress, inner: Mutex::default() }
     }
 
-    /// A part asks the database something: an answer that does not come counts as a failure, too.
+    /// Records the start of a database operation. It counts as failing until it succeeds, so a missing
+    /// response is detected too.
     pub(crate) fn begin(&self, part: &'static str) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        inner.failing.entry(part).or_insert_with(|| (Instant::now(), "no answer yet".to_owned()));
+        inner.failing.entry(part).or_insert_with(|| (Instant::now(), "no response yet".to_owned()));
     }
 
-    /// A part has its answer.
+    /// Records that an operation succeeded.
     pub(crate) fn ok(&self, part: &'static str) {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner).failing.remove(part);
     }
 
-    /// A part was refused.
+    /// Records that an operation failed.
     pub(crate) fn failed(&self, part: &'static str, why: &(dyn Display + Sync)) {
         let why = why.to_string();
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
@@ -54,28 +56,29 @@ impl Health {
             self.count_write_error();
         }
         if entry.1 != why {
-            tracing::warn!(part, error = %why, "the database did not do what was asked; trying again");
+            tracing::warn!(part, error = %why, "database request failed; retrying");
             entry.1 = why;
         }
     }
 
-    /// Counts a write that the database refused.
+    /// Counts a write that the database rejected.
     pub(crate) fn count_write_error(&self) {
         self.progress.update_metrics(|metrics| *metrics.write_errors.get_or_insert(0) += 1);
     }
 
-    /// Something was not answered for a while: what was not heard meanwhile may still wait to be read.
+    /// Returns whether an operation has been stalled or failing for a while. If so, recent data may still be
+    /// waiting to be read.
     pub(crate) fn is_away(&self) -> bool {
         let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.failing.values().any(|(since, _)| since.elapsed() > AWAY)
     }
 
-    /// A part of a session that is over has nothing to say any more.
+    /// Clears all failures. Called when a session ends, because its operations will never complete.
     pub(crate) fn forget_all(&self) {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner).failing.clear();
     }
 
-    /// Tells the node agent. Call it about every second.
+    /// Reports the health status to the node daemon. Call about once per second.
     pub(crate) fn check(&self) {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         let worst = inner
@@ -83,7 +86,7 @@ impl Health {
             .iter()
             .filter(|(_, (since, _))| since.elapsed() > PATIENCE)
             .map(|(part, (since, why))| {
-                format!("the database has failed for {} s ({part}): {why}", since.elapsed().as_secs())
+                format!("database requests have been failing for {} s ({part}): {why}", since.elapsed().as_secs())
             })
             .next();
         match (worst, inner.unfit) {

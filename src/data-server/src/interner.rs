@@ -1,23 +1,25 @@
-//! Settings that modules of many agents have alike, held once: they are two thirds of a module's size. Pure.
+//! Stores identical module settings only once across agents, because settings make up two thirds of a
+//! module's size. No I/O.
 
 use elpis_monitor::{AgentId, Module, ModuleId};
 use foldhash::HashMap;
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
-/// Entries that are kept in any case before those that no module has any more are looked for.
+/// Minimum growth, in entries, before unused entries are swept.
 const SPARE: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interner {
-    /// By a hash of what differs most often. Of settings with the same hash only the newest are shared further.
+    /// Settings by a hash of the fields that differ most often. On a collision, only the newest settings
+    /// continue to be shared.
     known: HashMap<u64, Arc<Module>>,
-    /// Entries that were in use at the last sweep.
+    /// Number of entries in use at the last sweep.
     in_use: usize,
 }
 
 impl Interner {
-    /// A module's settings: the module without its id, agent and position.
+    /// Returns the shared settings of a module: the module without its id, agent and position.
     pub(crate) fn intern(&mut self, module: Module) -> Arc<Module> {
         let settings = Module { id: ModuleId(0), agent: AgentId(0), position: 0, ..module };
         let Module { name, description, interval_s, warning, critical, check, .. } = &settings;
@@ -52,7 +54,7 @@ mod tests {
         let first = interner.intern(module(1, "load"));
         assert!(Arc::ptr_eq(&first, &interner.intern(module(2, "load"))));
         assert_eq!(interner.intern(module(3, "Load")).name, "Load");
-        // No part of the hash.
+        // `quiet` is not part of the hash.
         let quiet = interner.intern(Module { quiet: true, ..module(4, "load") });
         assert!(quiet.quiet && !first.quiet && !interner.intern(module(5, "load")).quiet);
     }

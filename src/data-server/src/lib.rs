@@ -1,8 +1,10 @@
-//! The data server: the one judge of the agents in its shards. It follows the watch stream, takes in agents' files and what
-//! other servers find out ([`elpis_source_api`]), keeps the states, and writes them in batches.
+//! The data server, which alone evaluates the agents in its shards. It follows the watch stream, ingests
+//! agent reports and the readings of other services ([`elpis_source_api`]), holds the module states, and
+//! writes them in batches.
 //!
-//! Pure parts decide ([`shards`], [`pack`]); a thin loop around them waits and hands over. Invariant: nothing is read before
-//! the fence is raised, and no state in memory outlives the session it was read in.
+//! Pure modules ([`shards`], [`batch`]) make the decisions, and a thin event loop around them does the I/O.
+//! Invariant: no state is read before the fence is raised, and no in-memory state outlives the session in
+//! which it was read.
 #![forbid(unsafe_code)]
 
 mod base;
@@ -18,44 +20,44 @@ pub mod shards;
 mod thread;
 mod unknown;
 
-/// How a server ended without a fault.
+/// The reason why the data server exited without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It was told to stop, and has written what it had.
+    /// The server was asked to stop and has written its pending data.
     Stopped,
-    /// Another process has its role: it must exit (code 3).
+    /// Another process has taken over the role, so this one must exit (code 3).
     Superseded,
 }
 
-/// Why a server cannot go on.
+/// A fatal error of the data server.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    /// The node agent is not there, or speaks another version.
-    #[error("the server cannot follow its node agent: {0}")]
+    /// The node daemon is unreachable or uses a different protocol version.
+    #[error("the data server cannot connect to the node daemon: {0}")]
     Link(#[from] elpis_node_api::LinkError),
-    /// The spool's folders cannot be used.
+    /// The spool directories cannot be used.
     #[error("the data server cannot use its spool: {0}")]
     Spool(#[from] elpis_tentacle::spool::SpoolError),
-    /// Other servers cannot deliver.
-    #[error("cannot listen on {path}: {source}; is its folder this server's own?", path = path.display())]
+    /// The socket for sources cannot be opened.
+    #[error("cannot listen on {path}: {source}; check that the data server's user owns the directory", path = path.display())]
     Listen {
-        /// The socket.
+        /// Path of the socket.
         path: std::path::PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The files that record crashes cannot be used.
-    #[error("cannot record reports in progress in {path}: {source}; check the disk and the folder's owner", path = path.display())]
+    /// The crash record files cannot be used.
+    #[error("cannot record reports in progress in {path}: {source}; check the disk and the directory's owner", path = path.display())]
     Crashes {
-        /// Their folder.
+        /// The directory that contains the files.
         path: std::path::PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The system gives no thread for the main loop.
-    #[error("the server's main loop cannot start: {0}; raise the limit of threads or free memory")]
+    /// The thread for the main loop cannot be created.
+    #[error("cannot start the data server's main loop: {0}; raise the thread limit or free up memory")]
     Thread(#[source] std::io::Error),
-    /// A fault of the program.
-    #[error("the server's main loop ended by a panic; the log says where; it has to be restarted")]
+    /// The main loop panicked because of a bug.
+    #[error("the data server's main loop panicked; see the log for details and restart the service")]
     Panicked,
 }

@@ -1,4 +1,4 @@
-//! From outcomes of the rules to one batch of writes. Pure.
+//! Builds a batch of database writes from evaluation outcomes. No I/O.
 
 use elpis_monitor::{
     Agent, AgentId, AgentInfo, At, Counts, Event, Module, ModuleId, ModuleState, Outcome, Value,
@@ -7,22 +7,22 @@ use elpis_store::{AgentSeen, Batch, Flush, ModuleSeen, Row, Seen, ServerKind, St
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Outcomes gathered for one transaction.
+/// Collects the outcomes for one transaction.
 ///
-/// A module may come several times: its last state wins, its rows all stay, its counters add up.
+/// A module may be added several times: its last state wins, all its rows are kept, and its counters add up.
 #[derive(Debug, Default)]
 pub struct Pack {
     values: usize,
     rows: Vec<Row>,
-    /// Places in curves that late samples changed; `None` = the row goes.
+    /// Positions in time series that late samples have changed. `None` deletes the row.
     places: BTreeMap<(ModuleId, At), Option<Value>>,
     ordinals: foldhash::HashMap<(ModuleId, i64), u16>,
-    /// Seconds of modules that may have stored samples already.
+    /// The (module, second) pairs that may already have stored samples.
     again: BTreeSet<(ModuleId, i64)>,
     states: States,
     counts: BTreeMap<AgentId, Counts>,
     events: Vec<Event>,
-    /// And by whom, where that was a server of another node.
+    /// The agents that were in contact, each with the node that ran the service if it was another node.
     touched: BTreeMap<(AgentId, ServerKind), Option<Arc<str>>>,
     learnt: Vec<AgentSeen>,
     modules: Vec<ModuleSeen>,
@@ -33,12 +33,12 @@ pub struct Pack {
     schedules: Vec<(ModuleId, i64, u32)>,
     reports: Vec<[u8; 32]>,
     repeats: Vec<([u8; 32], i64)>,
-    /// What follows for alerts.
+    /// The alert states and notifications to write.
     pub alerts: elpis_store::Alerts,
 }
 
 impl Pack {
-    /// Nothing to write.
+    /// Returns whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.values == 0
             && self.events.is_empty()
@@ -47,17 +47,17 @@ impl Pack {
             && self.alerts.is_empty()
     }
 
-    /// Values taken in, for the bound of a batch.
+    /// Returns the number of values added, which limits the size of a batch.
     pub fn values(&self) -> usize {
         self.values
     }
 
-    /// Samples and states to write: what a batch costs the database.
+    /// Returns the number of samples and states to write, a measure of the batch's cost to the database.
     pub fn writes(&self) -> usize {
         self.rows.len() + self.places.len() + self.states.len()
     }
 
-    /// Takes in what one sample (or one look at the clock) made of a module; gives back the state to go on with.
+    /// Adds the outcome of a sample or a timer check, and returns the module's new state.
     pub fn add(&mut self, agent: &Agent, module: &Module, outcome: Outcome) -> ModuleState {
         let Outcome { state, row, increment_changed, events, changed, .. } = outcome;
         if outcome.duplicate {
@@ -86,36 +86,37 @@ impl Pack {
         state
     }
 
-    /// Samples of earlier batches may stand in this second of the module.
+    /// Records that earlier batches may have stored samples of the module in this second.
     pub fn may_stand(&mut self, module: ModuleId, second: i64) {
         self.again.insert((module, second));
     }
 
-    /// Modules of this kind were heard of; `by` names the node whose server did, where that is another one.
+    /// Records a contact with the agent's modules of this kind. `remote_node` is the node that ran the
+    /// service, if it was another node.
     pub fn touch(&mut self, agent: AgentId, kind: ServerKind, by: Option<&Arc<str>>) {
         self.touched.insert((agent, kind), by.cloned());
     }
 
-    /// What the agent's own row is to learn.
+    /// Adds an update of an agent's row.
     pub fn learn(&mut self, seen: AgentSeen) {
         self.learnt.push(seen);
     }
 
-    /// What a module's own row is to learn.
+    /// Adds an update of a module's row.
     pub fn renew(&mut self, seen: ModuleSeen) {
         self.modules.push(seen);
     }
 
-    /// What an agent's files say now.
+    /// Sets the agent info from the agent's latest report.
     pub fn inform(&mut self, agent: AgentId, info: AgentInfo) {
         self.infos.insert(agent, info);
     }
 
-    /// Late samples changed these places of a module's curve.
+    /// Adds the changes that late samples made to a module's time series.
     pub fn reshape(&mut self, module: ModuleId, rows: Vec<(At, Option<Value>)>) {
         self.values += 1;
         for ((second, n), value) in rows {
-            // The same place may have been written, or emptied, by this batch already.
+            // This batch may already have written or deleted the same position.
             self.rows.retain(|row| (row.module, row.utimestamp, row.n) != (module, second, n));
             let next = self.ordinals.entry((module, second)).or_insert(0);
             *next = (*next).max(n.saturating_add(1));
@@ -123,7 +124,7 @@ impl Pack {
         }
     }
 
-    /// A check ran for this slot; `by` names the node that ran it, where that is another one.
+    /// Records that a check ran for this slot. `remote_node` is the node that ran it, if it was another node.
     pub fn executed(&mut self, module: ModuleId, slot: i64, forced: bool, by: Option<&Arc<str>>) {
         match by {
             None => self.executions.push((module, slot)),
@@ -134,27 +135,29 @@ impl Pack {
         }
     }
 
-    /// From this time on, a check runs at this interval in seconds; 0 = it does not run.
+    /// Records that a check runs every `interval_s` seconds from time `from` on. An interval of 0 means that
+    /// it does not run.
     pub fn schedule(&mut self, module: ModuleId, from: i64, interval_s: u32) {
         self.schedules.push((module, from, interval_s));
     }
 
-    /// An event of its own.
+    /// Adds an event that is not part of an outcome.
     pub fn event(&mut self, event: Event) {
         self.events.push(event);
     }
 
-    /// This report is in the batch.
+    /// Adds the key of a report that this batch contains.
     pub fn report(&mut self, key: [u8; 32]) {
         self.reports.push(key);
     }
 
-    /// A report that does not say when it was made came at this time (Unix seconds).
+    /// Adds the content key of a report without a timestamp, with its receive time in Unix seconds.
     pub fn repeat(&mut self, key: [u8; 32], received: i64) {
         self.repeats.push((key, received));
     }
 
-    /// The batch. `seen` gives an agent's times; `number` is another one for each batch of the writer.
+    /// Finishes the batch. `last_samples` returns an agent's last sample times, and `number` must be unique
+    /// among the writer's batches.
     pub fn seal<'a>(
         self,
         writer: Writer,
@@ -162,7 +165,8 @@ impl Pack {
         now: i64,
         seen: impl Fn(AgentId) -> Option<&'a Seen>,
     ) -> Sealed {
-        // Reports make a batch count once; what else is in it needs a flush, and so do executions.
+        // Report keys make a batch idempotent. A batch without them needs a flush record for that, and check
+        // executions always need one.
         let runs = !(self.executions.is_empty() && self.runs_elsewhere.is_empty());
         let flushes = runs || (self.reports.is_empty() && !self.is_empty());
         let added = self.rows.len();
@@ -202,19 +206,19 @@ impl Pack {
     }
 }
 
-/// A batch that only lacks the ordinals of samples whose seconds may hold others already.
+/// A finished batch that still lacks the ordinals of samples whose second may already have stored samples.
 #[derive(Debug)]
 pub struct Sealed {
-    /// What is to be written.
+    /// The writes to commit.
     pub batch: Batch,
-    /// Seconds to ask for right before it is, for [`Sealed::follow`].
+    /// The (module, second) pairs to query right before the write, for [`SealedBatch::shift_ordinals`].
     pub again: Vec<(ModuleId, i64)>,
-    /// So many of its rows are new samples; the rest are places of curves.
+    /// Number of leading rows that are new samples. The remaining rows are changes made by late samples.
     added: usize,
 }
 
 impl Sealed {
-    /// Moves new samples behind those that stand in their seconds.
+    /// Shifts the ordinals of new samples past those of the samples already stored in the same second.
     pub fn follow(&mut self, next: &HashMap<(ModuleId, i64), u16>) {
         for row in self.batch.rows.iter_mut().take(self.added) {
             if let Some(first) = next.get(&(row.module, row.utimestamp)) {
@@ -229,7 +233,7 @@ mod tests {
     use super::*;
     use elpis_monitor::{Context, ModuleType, Reading, Settings, Status, Value, process};
 
-    /// Runs samples (time, raw) of one module through the rules into one batch.
+    /// Evaluates the (time, raw value) samples of one module and collects them in one batch.
     fn batch(module_type: &str, samples: &[(i64, &str)]) -> (Batch, ModuleState) {
         let agent = Agent { id: AgentId(7), interval_s: 300, ..Agent::default() };
         let mut module = Module::with_defaults(agent.id, "m", ModuleType::from_name(module_type).unwrap());
@@ -257,7 +261,7 @@ mod tests {
     fn an_unchanged_value_costs_a_contact_and_nothing_else() {
         let (batch, _) = batch("remote_tcp_proc", &[(1000, "1"), (1300, "1"), (1300, "1"), (1600, "1")]);
         assert_eq!((batch.rows.len(), batch.states.len()), (1, 1));
-        // The second result for slot 1300 is no execution.
+        // The duplicate result for slot 1300 does not count as an execution.
         let flush = batch.flush.unwrap();
         assert_eq!((flush.number, flush.executions.len()), (9, 3));
     }

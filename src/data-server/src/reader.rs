@@ -1,4 +1,4 @@
-//! Reads of a session that run beside the main loop: shards that come, agents that change.
+//! A session's background reads: newly assigned shards, changed agents and configuration.
 
 use crate::base::Base;
 use crate::data::alerts::{AggregateResult, AggregateWork};
@@ -15,38 +15,39 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Shards read with one query a table.
+/// Number of shards loaded with one query per table.
 const SHARDS_A_READ: usize = 256;
-/// Agents read again with one query a table.
+/// Number of agents reloaded with one query per table.
 const AGENTS_A_READ: usize = 500;
-/// How often changes are looked for: a forced run has two seconds in all.
+/// Polling interval for changes. It is short because a forced check must complete within two seconds.
 const CHANGES: Duration = Duration::from_millis(500);
-/// How often settings are read again.
+/// The settings are reloaded once per this many change polls.
 const SETTINGS_EVERY: u32 = 3;
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// What was read.
+/// The result of a background read.
 #[derive(Debug)]
 pub(crate) enum Read {
-    /// State of these shards in these epochs, with all their agents.
+    /// The state of these (shard, epoch) pairs, with all their agents.
     Shards { shards: Vec<(u16, u64)>, agents: Vec<LoadedAgent> },
-    /// These agents as they are now; one that was asked for and is not there is gone.
+    /// The current state of the requested agents. A requested agent that is missing has been deleted.
     Agents { asked: Vec<AgentId>, agents: Vec<LoadedAgent> },
-    /// Operators changed something of these agents.
+    /// The (shard, agent) pairs that operators have changed.
     Changed(Vec<(u16, AgentId)>),
     /// Cluster-wide settings.
     Settings(Box<Settings>),
     /// Alert rules and downtimes, after a change.
     Alerting(Box<Alerting>),
-    /// What stands below broken agents.
+    /// The state of the agent dependencies, for agents whose parent is down.
     Cascade(HashMap<AgentId, Above>),
-    /// Modules of compound alerts, and whether these have fired; `None` = a module that one looks at is gone.
+    /// The modules of compound alerts, and whether each alert has fired. `None` if one of its input modules
+    /// was deleted.
     Compounds(Vec<(ModuleId, Option<bool>)>),
     /// Aggregates that alert rules requested.
     Aggregates(Vec<AggregateResult>),
 }
 
-/// Starts reads; all of them end with the session.
+/// Spawns background reads, all of which end with the session.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
     pub(crate) base: Arc<Base>,
@@ -59,7 +60,7 @@ impl Reader {
         tokio::task::spawn_local(within(self.session.clone(), work));
     }
 
-    /// Raises the fence as this map says, then reads the shards.
+    /// Raises the fences according to `map`, then loads the shards.
     pub(crate) fn shards(&self, map: Arc<Map>, shards: Vec<(u16, u64)>) {
         let this = self.clone();
         self.spawn(async move {
@@ -85,7 +86,7 @@ impl Reader {
         });
     }
 
-    /// Reads these agents again.
+    /// Reloads these agents.
     pub(crate) fn agents(&self, ids: Vec<AgentId>) {
         let this = self.clone();
         self.spawn(async move {
@@ -124,12 +125,12 @@ impl Reader {
                     Err(error) => (*request, Err(error.to_string())),
                 }));
             }
-            // It fails only when the lane has ended.
+            // Sending fails only after the lane has ended.
             let _ = this.out.send(Read::Aggregates(results)).await;
         });
     }
 
-    /// Follows the operators' changes after `seq`, the settings, and alert rules after this revision.
+    /// Polls for operator changes after `seq`, for the settings, and for alert rules newer than `revision`.
     pub(crate) fn follow(&self, mut seq: u64, mut revision: u64) {
         let mut told = Vec::new();
         let this = self.clone();
@@ -167,7 +168,7 @@ impl Reader {
                         read.push(Read::Alerting(Box::new(alerting)));
                     }
                     Ok(None) => {}
-                    Err(error) => tracing::warn!(%error, "alert rules could not be read; retrying"),
+                    Err(error) => tracing::warn!(%error, "cannot read the alert rules; retrying"),
                 }
                 if let Ok(above) = store.cascade().await
                     && (is_cascade || !above.is_empty())

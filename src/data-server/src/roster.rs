@@ -1,4 +1,5 @@
-//! Agents and modules of the shards that are held, with the state their next sample needs. Pure.
+//! In-memory cache of the agents and modules of the active shards, with the state needed to evaluate their
+//! next sample. No I/O.
 
 use crate::interner::Interner;
 use elpis_monitor::alert::AgentAlerts;
@@ -17,10 +18,11 @@ pub(crate) struct Held {
     pub(crate) id: ModuleId,
     agent: AgentId,
     position: u16,
-    /// Shared with modules of other agents, so its id, agent and position are 0: see [`Held::module`].
+    /// The settings, shared with modules of other agents. Their id, agent and position are therefore 0: see
+    /// [`CachedModule::to_module`].
     pub(crate) settings: Arc<Module>,
     pub(crate) state: ModuleState,
-    /// What only modules need that agents' files feed.
+    /// State that only report-fed modules need.
     pub(crate) fed: Fed,
     pub(crate) covered: Covered,
 }
@@ -35,35 +37,37 @@ impl Held {
         Held { id, agent, position, settings, state, fed: Fed::default(), covered: Covered::default() }
     }
 
-    /// The whole module, for whatever names it in a row or an event. A copy: make one for each value.
+    /// Returns the complete module, for code that identifies it in a row or an event. This is a copy, so make
+    /// only one per value.
     pub(crate) fn module(&self) -> Module {
         Module { id: self.id, agent: self.agent, position: self.position, ..Module::clone(&self.settings) }
     }
 }
 
-/// The indexes of the alert rules that apply to a module, and the generation of the rules that they are valid for.
+/// The indexes of the alert rules that apply to a module, and the rule generation for which they are valid.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Covered {
     pub(crate) generation: Option<NonZeroU64>,
     pub(crate) rules: Box<[u32]>,
 }
 
-/// What is known of a module's values in files.
+/// The state of a module that receives its values from reports.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fed {
-    /// Hash of the settings in the last file.
+    /// Hash of the module's settings in the last report.
     pub(crate) settings: u64,
-    /// When a refused value was last told as an event, Unix seconds.
+    /// Time of the last event about a rejected value, in Unix seconds.
     pub(crate) refusal_told: i64,
     pub(crate) silence: Option<Box<Silence>>,
-    /// Held while late samples come.
+    /// The stored series, cached while late samples keep arriving.
     pub(crate) curve: Option<Box<LateCurve>>,
 }
 
-/// A curve is held so long after the last late sample.
+/// How long a series stays cached after the last late sample, in seconds.
 pub(crate) const HELD_S: i64 = 600;
 
-/// A curve, and when the last late sample joined it (server clock).
+/// A cached series, and the time at which the last late sample was merged into it (cluster time, Unix
+/// seconds).
 #[derive(Clone, Debug)]
 pub(crate) struct LateCurve {
     pub(crate) curve: Curve,
@@ -75,44 +79,46 @@ pub(crate) struct LateCurve {
 pub(crate) struct HeldAgent {
     pub(crate) agent: Agent,
     pub(crate) shard: u16,
-    /// Sorted by module id.
+    /// The modules, sorted by id.
     pub(crate) modules: Vec<Held>,
     pub(crate) seen: Seen,
     pub(crate) next_position: u16,
-    /// Since when (server clock, Unix seconds) this process looks after it.
+    /// The time since which this process has been monitoring the agent (cluster time, Unix seconds).
     pub(crate) since: i64,
-    /// What its files say.
+    /// Additional information from the agent's reports.
     pub(crate) info: AgentInfo,
-    /// What operators say of it.
+    /// The settings that operators have overridden.
     pub(crate) own: AgentOwn,
-    /// When remarks were told as events, by a hash of what they are about, Unix seconds.
+    /// The time of the event for each remark, in Unix seconds, by a hash of the remark's subject.
     pub(crate) told: HashMap<u64, i64>,
-    /// Clocks of its last files.
+    /// The timestamps of the agent's last reports, for detecting clock skew.
     pub(crate) past: Past,
-    /// Name of the parent that its last file gave, once that was found.
+    /// The parent name from the last report, once that parent has been found.
     pub(crate) parent: String,
-    /// When its last file came, server clock.
+    /// Time of the last report (cluster time, Unix seconds).
     pub(crate) heard: i64,
-    /// Since when its silence has been told in one event for all modules that go silent, Unix seconds; 0 = it was not.
+    /// Time of the single "no data" event that covers all of the agent's modules, in Unix seconds. 0 if there
+    /// is none for the current gap.
     pub(crate) silence_told: i64,
-    /// The same of the last silence, and when it ended.
+    /// The time of the "no data" event for the previous gap, and the time at which that gap ended.
     pub(crate) last_silence: (i64, i64),
-    /// What alerts have seen.
+    /// The state of the agent's alerts.
     pub(crate) alerts: AgentAlerts,
-    /// The module that has to be well for the others to be judged.
+    /// The safe-mode module. While it is critical, the agent's other modules are not evaluated.
     pub(crate) safe: Option<ModuleId>,
 }
 
 impl HeldAgent {
     fn new(loaded: LoadedAgent, since: i64, interner: &mut Interner) -> HeldAgent {
         let LoadedAgent { agent, modules: read, seen, next_position, info, own, alerts } = loaded;
-        // Not collected: that would keep the larger room in which they were read.
+        // Avoid `collect`, which would reuse the larger allocation of the loaded modules.
         let mut modules = Vec::with_capacity(read.len());
         modules.extend(read.into_iter().map(|(module, state)| Held::new(module, state, interner)));
         modules.sort_unstable_by_key(|held| held.id);
         let last = FileTime { said: agent.last_remote_contact, received: agent.last_contact };
         let last = Some(last).filter(|last| last.said > 0);
-        // Another process has told it, if it was told.
+        // If modules have gone unknown since the agent stopped reporting, the previous owner has already
+        // raised the "no data" event.
         let silent_from = agent.last_contact + 2 * i64::from(agent.interval_s);
         let was_told = |held: &Held| {
             held.state.status == Status::Unknown && held.state.last_status_change >= silent_from
@@ -144,13 +150,13 @@ impl HeldAgent {
         self.modules.binary_search_by_key(&module, |held| held.id).ok()
     }
 
-    /// Its files make agents and modules, and change them.
+    /// Returns whether the agent's reports may create modules and change settings.
     pub(crate) fn learns(&self) -> bool {
         self.agent.mode != AgentMode::Normal
             && (!self.agent.disabled || self.agent.mode == AgentMode::AutoDisable)
     }
 
-    /// The module that has to be well for the others to be judged.
+    /// Resolves the configured name of the safe-mode module to its id.
     fn find_safe(&mut self) {
         let name = Some(plain_name(&self.own.safe_mode)).filter(|name| !name.is_empty());
         let is_it = |held: &&Held| {
@@ -160,19 +166,20 @@ impl HeldAgent {
         self.safe = self.modules.iter().find(is_it).map(|held| held.id);
     }
 
-    /// That module, while it is critical: no other one is judged.
+    /// Returns the safe-mode module if it is critical, in which case no other module is evaluated.
     pub(crate) fn stopped_but(&self) -> Option<ModuleId> {
         let safe = self.safe?;
         let held = self.modules.get(self.position(safe)?)?;
         (held.state.status == Status::Critical).then_some(safe)
     }
 
-    /// It sends no files: longer than twice its interval.
+    /// Returns whether the agent has sent no report for more than twice its interval.
     pub(crate) fn is_silent(&self, now: i64) -> bool {
         self.heard + 2 * i64::from(self.agent.interval_s) < now
     }
 
-    /// A file came. After a silence that was told once, one event says so for all modules.
+    /// Records the arrival of a report. After a gap that raised a "no data" event, returns one recovery event
+    /// for all modules.
     pub(crate) fn is_heard(&mut self, ctx: &Context<'_>) -> Option<Event> {
         self.heard = ctx.now;
         let told = std::mem::take(&mut self.silence_told);
@@ -183,7 +190,8 @@ impl HeldAgent {
         (!self.agent.quiet && ctx.settings.unknown_events).then(|| heard_agent(&self.agent, ctx))
     }
 
-    /// A module that was normal before the agent's silence and is so again says nothing by itself, as it said nothing then.
+    /// Returns whether a module merely returns to normal after a gap in the agent's data. It then raises no
+    /// event of its own, just as it raised none when the gap began.
     pub(crate) fn says_nothing_new(&self, before: &ModuleState, outcome: &Outcome, now: i64) -> bool {
         let (from, to) = self.last_silence;
         let is_back = now - to <= 2 * i64::from(self.agent.interval_s) && before.last_status_change >= from;
@@ -193,15 +201,15 @@ impl HeldAgent {
     }
 }
 
-/// The interval by which a module becomes unknown, until its next sample, after its interval was changed. The time that it has
-/// rightly been silent under a longer interval does not count against the new one.
+/// Returns the interval that unknown detection uses from an interval change until the module's next sample.
+/// Time legitimately spent without data under a longer interval does not count against the new one.
 fn interval_after_change(state: &ModuleState, interval_s: u32, ctx: &Context<'_>) -> u32 {
     let silent_s = u32::try_from(ctx.now - state.utimestamp).unwrap_or(0);
     let extended = interval_s.saturating_add(silent_s.div_ceil(ctx.settings.unknown_interval.max(1)));
     extended.min(state.current_interval).max(interval_s)
 }
 
-/// Only people read these: a hundred thousand checks stay small.
+/// Clears the texts that are only displayed to users, to limit memory use with 100,000 checks.
 fn forget_texts(module: &mut Module) {
     for text in [
         &mut module.description,
@@ -215,18 +223,18 @@ fn forget_texts(module: &mut Module) {
     }
 }
 
-/// What a fresh reading of an agent's settings changed.
+/// The changes found when an agent was reloaded.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Renewed {
-    /// Modules that are there now, new or old.
+    /// All modules that now exist, new or old.
     pub(crate) present: Vec<ModuleId>,
-    /// Modules that are gone.
+    /// Modules that were deleted.
     pub(crate) gone: Vec<ModuleId>,
-    /// Modules whose limits are others now, as they were.
+    /// The previous versions of the modules whose thresholds have changed.
     pub(crate) limits: Vec<Module>,
 }
 
-/// All agents held.
+/// The cache of all agents in a lane's shards.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
     agents: HashMap<AgentId, Box<HeldAgent>>,
@@ -252,13 +260,13 @@ impl Roster {
         self.by_shard.get(&shard).map_or(&[], |agents| agents)
     }
 
-    /// All agents, in no order.
+    /// Returns all agents, in arbitrary order.
     pub(crate) fn agents(&self) -> impl Iterator<Item = &HeldAgent> {
         self.agents.values().map(|held| &**held)
     }
 
-    /// Takes in an agent as read from the database. Settings are replaced; the state of a module that is held already
-    /// stays: memory is ahead of the database.
+    /// Inserts an agent that was read from the database. Settings are replaced, but an already cached module
+    /// keeps its state, because memory is ahead of the database.
     pub(crate) fn put(&mut self, loaded: LoadedAgent, ctx: &Context<'_>) -> Renewed {
         let since = ctx.now;
         let mut fresh = HeldAgent::new(loaded, since, &mut self.interner);
@@ -277,12 +285,13 @@ impl Roster {
             let exists =
                 |id| ids.binary_search_by_key(&id, |held| held.id).err().is_none_or(|at| at == ids.len());
             fresh.alerts.merge(stored, exists);
-            // What is given back to its files is taken from the next one.
+            // If an override was removed, the next report must apply that setting again.
             let is_given_back = held.own.kept.iter().any(|one| !fresh.own.kept.contains(one));
             if is_given_back {
                 fresh.parent.clear();
             }
-            // Nobody listened while it was disabled.
+            // No data was accepted while the agent or module was disabled, so re-enabling it restarts the
+            // monitoring period.
             let mut is_enabled = held.agent.disabled && !fresh.agent.disabled;
             for old in held.modules {
                 let at = fresh.position(old.id);
@@ -326,7 +335,8 @@ impl Roster {
         renewed
     }
 
-    /// Takes in modules that were just made for an agent. `true` = there are checks among them that are not held.
+    /// Adds modules that were just created for an agent. Returns `true` if they include checks that are not
+    /// cached yet.
     pub(crate) fn add_modules(&mut self, agent: AgentId, made: Vec<Module>) -> bool {
         let Some(held) = self.agents.get_mut(&agent) else { return false };
         let mut are_checks = false;
@@ -349,7 +359,7 @@ impl Roster {
         are_checks
     }
 
-    /// Takes other settings of a module that is held.
+    /// Replaces the settings of a cached module.
     pub(crate) fn renew(&mut self, module: Module) {
         let Some(agent) = self.agents.get_mut(&module.agent) else { return };
         if let Some(held) = agent.position(module.id).and_then(|at| agent.modules.get_mut(at)) {
@@ -357,7 +367,7 @@ impl Roster {
         }
     }
 
-    /// Forgets an agent; gives back its modules.
+    /// Removes an agent and returns the ids of its modules.
     pub(crate) fn remove(&mut self, agent: AgentId) -> Vec<ModuleId> {
         let Some(held) = self.agents.remove(&agent) else { return Vec::new() };
         if let Some(ids) = self.by_shard.get_mut(&held.shard) {
@@ -370,7 +380,7 @@ impl Roster {
         modules
     }
 
-    /// Forgets a shard.
+    /// Removes all agents of a shard.
     pub(crate) fn remove_shard(&mut self, shard: u16) {
         for agent in self.by_shard.remove(&shard).unwrap_or_default() {
             self.remove(agent);
@@ -383,7 +393,7 @@ mod tests {
     use super::*;
     use elpis_monitor::ModuleType;
 
-    /// An agent with one module, which is set like that of every other one.
+    /// Inserts an agent with one module, whose settings are the same for every agent.
     fn put(roster: &mut Roster, number: u16) -> Module {
         let agent = Agent { id: AgentId(number.into()), ..Agent::default() };
         let module = Module::with_defaults(agent.id, "load", ModuleType::GENERIC_DATA);

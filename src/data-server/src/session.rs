@@ -1,9 +1,10 @@
-//! Work that belongs to a session ends with it.
+//! Ties the lifetime of a task to a session.
 
 use tokio_util::sync::CancellationToken;
 
-/// Works until it is done or the session is over. Then it is not looked at once more: a failure that came in the same
-/// moment would be told after everything of the session was forgotten, and stand for ever.
+/// Runs `work` until it completes or the session ends. It is never polled after cancellation: otherwise a
+/// simultaneous failure would be recorded after the session's health state was cleared, and would stay there
+/// forever.
 pub(crate) async fn within(session: CancellationToken, work: impl Future<Output = ()>) {
     tokio::select! {
         biased;
@@ -20,7 +21,7 @@ mod tests {
     use tokio::sync::oneshot;
     use tokio::task::{LocalSet, spawn_local};
 
-    /// A database that moves ends the session and its connections in the same moment.
+    /// A database failover ends the session and closes its connections at the same moment.
     #[tokio::test]
     async fn what_fails_as_the_session_ends_is_not_told() {
         let told = Rc::new(Cell::new(false));
@@ -39,6 +40,6 @@ mod tests {
                 task.await.unwrap();
             })
             .await;
-        assert!(!told.get(), "it was looked at once more");
+        assert!(!told.get(), "the task was polled after the session ended");
     }
 }

@@ -1,43 +1,46 @@
-//! What a server has to do when the map changes: load, drain, forget, acknowledge. Pure.
+//! Determines which shards to load, drain, drop or acknowledge when the map changes. No I/O.
 
 use std::collections::BTreeMap;
 
-/// Where a shard stands in this process.
+/// The phase of a shard in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Its state is being read for this epoch.
+    /// The shard's state is being loaded for this epoch.
     Loading(u64),
-    /// It is worked on in this epoch.
+    /// The shard is being processed in this epoch.
     Held(u64),
-    /// Nothing new is begun; what was begun is being written. `ack` = epoch of the planned move, if it is one.
+    /// No new work is started, and pending work is being committed. `ack` is the epoch of the planned move,
+    /// if there is one.
     Draining { epoch: u64, ack: Option<u64> },
 }
 
-/// Orders that follow from a new map, in the order in which to obey them.
+/// The actions that a new map requires, in the order in which to perform them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Orders {
-    /// Drop at once, results too: another session or another node has it.
+    /// Shards to drop immediately, including their pending results, because another session or node owns
+    /// them.
     pub forget: Vec<u16>,
-    /// Begin nothing more, write what was begun, then call [`Shards::drained`].
+    /// Shards to drain: start no new work, commit the pending work, then call [`ShardTracker::mark_drained`].
     pub drain: Vec<u16>,
-    /// Acknowledge now: nothing of it is held. (shard, epoch of the move)
+    /// Releases to acknowledge now, because no state of the shard is held, as (shard, epoch of the move).
     pub ack: Vec<(u16, u64)>,
-    /// Read its state, then call [`Shards::loaded`]. (shard, epoch)
+    /// Shards to load, as (shard, epoch). Call [`ShardTracker::mark_loaded`] afterwards.
     pub load: Vec<(u16, u64)>,
 }
 
-/// Shards of this process, in one session.
+/// The shards of this process during one session.
 ///
-/// A release is sticky: a shard that was given away in epoch `e` is never worked on again in epoch `e`.
+/// A release is final: a shard that was released in epoch `e` is never processed again in epoch `e`.
 #[derive(Clone, Debug, Default)]
 pub struct Shards {
     phases: BTreeMap<u16, Phase>,
-    /// Epochs that were given away.
+    /// The epoch in which each shard was released.
     given: BTreeMap<u16, u64>,
 }
 
 impl Shards {
-    /// Compares with the map: what the node owns, and what it has to give away (with the epochs of the moves).
+    /// Compares the current phases with the map and returns the required actions. `owned` lists the node's
+    /// shards, and `releasing` those that it must release, with the epochs of their moves.
     pub fn obey(&mut self, owned: &[(u16, u64)], releasing: &[(u16, u64)]) -> Orders {
         let mut orders = Orders::default();
         let owned: BTreeMap<u16, u64> = owned.iter().copied().collect();
@@ -97,7 +100,8 @@ impl Shards {
         }
     }
 
-    /// Its state is there. `false` = not wanted any more (or not in this epoch): drop it.
+    /// Marks a shard as loaded. Returns `false` if it is no longer needed in this epoch, in which case its
+    /// state must be discarded.
     pub fn loaded(&mut self, shard: u16, epoch: u64) -> bool {
         match self.phases.get_mut(&shard) {
             Some(phase @ Phase::Loading(_)) if *phase == Phase::Loading(epoch) => {
@@ -108,8 +112,9 @@ impl Shards {
         }
     }
 
-    /// Everything of it is written: forgets it and says what to acknowledge. Call [`obey`](Self::obey) afterwards:
-    /// the shard may have come back meanwhile.
+    /// Removes a fully committed shard and returns the release to acknowledge, if any. Call
+    /// [`reconcile`](Self::reconcile) afterwards, because the shard may have been reassigned to this node in
+    /// the meantime.
     pub fn drained(&mut self, shard: u16) -> Option<(u16, u64)> {
         let Some(Phase::Draining { epoch, ack }) = self.phases.get(&shard).copied() else { return None };
         self.phases.remove(&shard);
@@ -118,12 +123,12 @@ impl Shards {
         Some((shard, ack))
     }
 
-    /// Work on this shard may begin.
+    /// Returns whether new work may start on this shard.
     pub fn is_held(&self, shard: u16) -> bool {
         matches!(self.phases.get(&shard), Some(Phase::Held(_)))
     }
 
-    /// The epoch in which a shard is worked on or drained.
+    /// Returns the epoch of an active or draining shard.
     pub fn epoch(&self, shard: u16) -> Option<u64> {
         match self.phases.get(&shard) {
             Some(Phase::Held(epoch) | Phase::Draining { epoch, .. }) => Some(*epoch),
@@ -131,12 +136,12 @@ impl Shards {
         }
     }
 
-    /// Its state is being read.
+    /// Returns whether this shard's state is being loaded.
     pub fn is_loading_shard(&self, shard: u16) -> bool {
         matches!(self.phases.get(&shard), Some(Phase::Loading(_)))
     }
 
-    /// Shards that are worked on, with their epochs.
+    /// Returns the active shards with their epochs.
     pub fn held(&self) -> impl Iterator<Item = (u16, u64)> {
         self.phases.iter().filter_map(|(shard, phase)| match phase {
             Phase::Held(epoch) => Some((*shard, *epoch)),
@@ -144,7 +149,7 @@ impl Shards {
         })
     }
 
-    /// Some shard's state is still being read.
+    /// Returns whether any shard is still being loaded.
     pub fn is_loading(&self) -> bool {
         self.phases.values().any(|phase| matches!(phase, Phase::Loading(_)))
     }
@@ -170,10 +175,10 @@ mod tests {
         assert!(!shards.is_held(7));
         assert_eq!(shards.obey(&[], &[(7, 2)]), Orders::default());
         assert_eq!(shards.drained(7), Some((7, 2)));
-        // Asked again: acknowledged again. The move that vanishes does not give epoch 1 back.
+        // A repeated request is acknowledged again. Cancelling the move does not reactivate epoch 1.
         assert_eq!(shards.obey(&[], &[(7, 2)]), orders(&[], &[], &[(7, 2)], &[]));
         assert_eq!(shards.obey(&[(7, 1)], &[]), Orders::default());
-        // The new owner died: ours again, with its own epoch.
+        // The new owner failed, so the shard returns with a new epoch.
         assert_eq!(shards.obey(&[(7, 3)], &[]), orders(&[], &[], &[], &[(7, 3)]));
     }
 
@@ -195,10 +200,10 @@ mod tests {
         assert_eq!(shards.obey(&[(5, 3)], &[]), orders(&[], &[5], &[], &[]));
         assert_eq!(shards.drained(5), None);
         assert_eq!(shards.obey(&[(5, 3)], &[]), orders(&[], &[], &[], &[(5, 3)]));
-        // A new epoch while it is read: read again.
+        // A new epoch during loading restarts the load.
         assert_eq!(shards.obey(&[(5, 4)], &[]), orders(&[], &[], &[], &[(5, 4)]));
         assert!(!shards.loaded(5, 3) && shards.loaded(5, 4));
-        // A move that vanishes while draining stays sticky.
+        // The release stays final even if the move is cancelled during the drain.
         shards.obey(&[], &[(5, 5)]);
         assert_eq!(shards.obey(&[(5, 4)], &[]), Orders::default());
         assert_eq!(shards.drained(5), Some((5, 5)));

@@ -1,12 +1,12 @@
-//! One thread owns a server's main loop.
+//! The dedicated thread for the server's main loop.
 
 use crate::ServerError;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
-/// Runs a server's loop, its reads and its commits on a thread of their own, so that a burst of probes or parsing
-/// delays none of them. Inside, `tokio::task::spawn_local` works.
+/// Runs the server's loop, reads and commits on a dedicated thread, so that a burst of checks or parsing
+/// delays none of them. `tokio::task::spawn_local` is available inside `work`.
 pub(crate) async fn own<T, F>(name: &str, work: impl FnOnce() -> F + Send + 'static) -> Result<T, ServerError>
 where
     T: Send + 'static,

@@ -1,4 +1,4 @@
-//! Looks round by round for modules that have been silent for too long.
+//! Scans the agents incrementally for modules that have had no data for too long.
 
 use crate::roster::{HELD_S, HeldAgent, Roster};
 use elpis_monitor::{
@@ -6,36 +6,37 @@ use elpis_monitor::{
     detect_unknown, interval_of, silent_agent,
 };
 
-/// Looks at the clock in which a full round is made.
+/// Number of ticks over which a full scan is spread.
 const ROUND: usize = 10;
 
-/// What unknown detection has found that concerns alerts.
+/// The results of unknown detection that affect alerts.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     /// Modules whose status has changed because samples are missing.
     pub(crate) changed: Vec<(AgentId, ModuleId)>,
-    /// Agents in the mode `auto-disable` that are to be disabled now, as the events that report it.
+    /// The events for agents in `auto-disable` mode that must be disabled now.
     pub(crate) auto_disabled: Vec<Event>,
 }
 
-/// Where the round stands.
+/// The progress of the current scan.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
     waiting: Vec<AgentId>,
     a_look: usize,
-    /// Until when (server clock) this process could not measure.
+    /// The last time at which this process could not receive data (cluster time, Unix seconds).
     blind_until: i64,
 }
 
 impl Rounds {
-    /// The process may not act now: silence says nothing until an interval has passed again.
+    /// Records that the process cannot receive data now. Missing data is ignored until a full interval has
+    /// passed again.
     pub(crate) fn blind(&mut self, now: i64) {
         self.blind_until = now;
     }
 
-    /// Looks at the next part of the agents in shards that are held; `write` takes what is found and gives the state
-    /// to go on with. `measured` says since when somebody looks after a module of that shard; `None` = its silence says
-    /// nothing.
+    /// Scans the next group of agents in active shards. `write` records an outcome and returns the module's
+    /// new state. `monitored_since` returns since when a module of the given shard has been monitored, or
+    /// `None` if missing data must be ignored.
     pub(crate) fn look(
         &mut self,
         roster: &mut Roster,
@@ -62,7 +63,7 @@ impl Rounds {
                 if module.fed.curve.as_ref().is_some_and(|late| late.joined + HELD_S < ctx.now) {
                     module.fed.curve = None;
                 }
-                // After a takeover a module gets one interval to be heard.
+                // After a takeover, each module gets one interval to report.
                 let heard_s = i64::from(interval_of(&held.agent, &module.settings));
                 let whole = module.module();
                 let measured = measured(held.shard, &whole);
@@ -90,7 +91,8 @@ impl Rounds {
     }
 }
 
-/// A silent agent is one cause: one event for all modules that its files feed, whenever their own time is over.
+/// Replaces the unknown events of report-fed modules with a single event if the whole agent has stopped
+/// reporting, even if the modules time out at different times.
 fn tell_once(held: &mut HeldAgent, found: &mut [(usize, Outcome)], ctx: &Context<'_>) {
     let is_fed = |at: usize| held.modules.get(at).is_some_and(|held| !held.settings.is_check());
     let mut found: Vec<_> = found.iter_mut().filter(|(at, _)| is_fed(*at)).collect();
@@ -128,7 +130,7 @@ mod tests {
         let module = |n: u32| {
             let mut module = Module::with_defaults(agent.id, &format!("m{n}"), ModuleType::GENERIC_DATA);
             (module.id, module.position) = (ModuleId(n), 0);
-            // One of them has an interval of its own, and is unknown later.
+            // One module has its own interval and becomes unknown later.
             module.interval_s = if n == 3 { 300 } else { 0 };
             let state = ModuleState {
                 data: "1.00000".into(),
@@ -166,7 +168,7 @@ mod tests {
         assert!(held.modules.iter().all(|held| held.state.status == Status::Unknown));
 
         let ctx = Context { now: 2000, local_offset_s: 0, mute: false, settings: &settings };
-        assert_eq!(held.is_heard(&ctx).unwrap().text, "Agent 'web' sends data again");
+        assert_eq!(held.is_heard(&ctx).unwrap().text, "Agent 'web' is reporting again");
         assert!(held.is_heard(&ctx).is_none());
         let reading = Reading { time: 2000, raw: "1".into(), given_status: None };
         let before = held.modules[0].state.clone();

@@ -1,4 +1,4 @@
-//! Whose values a report carries: agents and modules found, or made by the rules of learning.
+//! Maps the values of a report to its agent and modules, and applies the changes that learning mode allows.
 
 use super::facts::{Facts, module_of, renewed, selected_readings};
 use super::lane::Lane;
@@ -17,20 +17,22 @@ use std::cell::{Cell, LazyCell, OnceCell};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, DefaultHasher, Hash, Hasher};
 
-/// A report with its values assigned to modules.
+/// A report whose values have been assigned to modules.
 #[derive(Debug)]
 pub(super) struct Resolved {
     pub(super) agent: AgentId,
     pub(super) values: Vec<(ModuleId, Reading)>,
     pub(super) learn: AgentSeen,
-    /// Why some of its modules are not created, if the agent has reached its limit.
+    /// The reason why some modules were not created, if the agent has reached its module limit.
     pub(super) over_limit: Option<String>,
 }
 
-/// Modules that an agent's files feed, by the names in them: the exact one wins, then letter case and blanks do not count.
+/// Looks up an agent's report-fed modules by name. An exact match wins; otherwise case and surrounding
+/// whitespace are ignored.
 struct Names<'a> {
     modules: &'a [Held],
-    /// Where the next one probably is: a file names its modules in the order in which they were made.
+    /// Index of the most likely next match: reports usually list modules in the order in which they were
+    /// created.
     next: Cell<usize>,
     exact: OnceCell<HashMap<&'a str, usize>>,
     plain: OnceCell<HashMap<String, usize>>,
@@ -69,7 +71,8 @@ impl<'a> Names<'a> {
     }
 }
 
-/// The module that stands above this one, as the file says; 0 = none. `None` = it does not say, or nobody has that name.
+/// Returns the parent module that the report specifies, or id 0 to unlink it. Returns `None` if the report
+/// specifies no parent or no module has that name.
 fn parent_in(names: &Names<'_>, module: PackedModule<'_>) -> Option<ModuleId> {
     if module.tag("module_parent_unlink").is_some_and(|text| text.trim() == "1") {
         return Some(ModuleId(0));
@@ -78,15 +81,16 @@ fn parent_in(names: &Names<'_>, module: PackedModule<'_>) -> Option<ModuleId> {
     Some(parent.id).filter(|_| plain_name(&parent.settings.name) != plain_name(module.name()))
 }
 
-/// Settings as a file has them, in one number: most files say what the last one said.
+/// Hashes a module's settings in a report, to detect cheaply that they are the same as in the previous
+/// report.
 fn settings_hash(module: PackedModule<'_>, interval_s: u32) -> u64 {
-    // It stays in this process; a strong hash would cost a tenth of a report.
+    // The hash never leaves this process, and a strong hash would add a tenth to the cost of a report.
     let mut hasher = foldhash::fast::FixedState::default().build_hasher();
     (interval_s, module.module_type()).hash(&mut hasher);
     for (name, text) in module.tags().filter(|(name, _)| !matches!(*name, "timestamp" | "status")) {
         (name, text).hash(&mut hasher);
     }
-    // 0 = not looked at yet.
+    // 0 is reserved for settings that have not been checked yet.
     hasher.finish().max(1)
 }
 
@@ -94,7 +98,7 @@ fn remark(module: &str, about: &str, text: String) -> Remark {
     Remark { module: module.to_owned(), about: about.to_owned(), text }
 }
 
-/// One remark for all modules of a report that were ignored for the same reason.
+/// Builds one remark for all modules of a report that were ignored for the same reason.
 fn modules_not_created(about: &str, names: &[&str], why: &str) -> Remark {
     const LISTED: usize = 3;
     let listed: Vec<String> =
@@ -102,11 +106,11 @@ fn modules_not_created(about: &str, names: &[&str], why: &str) -> Remark {
     let more =
         if names.len() > LISTED { format!(" and {} more", names.len() - LISTED) } else { String::new() };
     let listed = listed.join(", ") + &more;
-    // A remark with the same `about` is not updated.
+    // The names are part of `about`, because an existing remark with the same `about` is not updated.
     remark("", &format!("{about}: {listed}"), format!("new modules are ignored ({listed}): {why}"))
 }
 
-/// What a file changes of a module that stands.
+/// A change that a report makes to the settings of an existing module.
 struct Change {
     module: ModuleId,
     settings: u64,
@@ -114,8 +118,10 @@ struct Change {
 }
 
 impl Lane {
-    /// Assigns the values of a report to modules; agent and modules are there. `None` = the file says nothing that may be
-    /// used. `received`: Unix seconds.
+    /// Assigns a report's values to modules. The agent and its modules must already exist. `received` is in
+    /// Unix seconds.
+    ///
+    /// Returns `None` if the report must be ignored, for example because the agent is disabled.
     pub(super) fn resolve(
         &mut self,
         facts: &Facts,
@@ -183,7 +189,7 @@ impl Lane {
             let name = &stands.settings.name;
             let is_first = seen.insert(stands.id);
             if !is_first {
-                let text = "stands in the file more than once; all its values are taken, in order";
+                let text = "appears more than once in the report; all its values are processed in order";
                 remarks.push(remark(name, "twice", text.to_owned()));
             }
             let is_in_part = |index| parts.is_none_or(|parts| parts.includes(first_value + index));
@@ -194,7 +200,8 @@ impl Lane {
                 let mut reading = value.reading;
                 if let Standing::Current { shift_s } = standing {
                     reading.time += shift_s;
-                    // The file speaks of now, however its clock went meanwhile.
+                    // The report is current, so its values must not count as late even if the agent's clock
+                    // went backwards.
                     reading.time = if value.of_file { reading.time.max(newest) } else { reading.time };
                 }
                 (stands.id, reading)
@@ -214,7 +221,7 @@ impl Lane {
         }
         let alive = held.modules.iter().filter(|held| held.settings.module_type == ModuleType::KEEP_ALIVE);
         for held in alive.filter(|held| !held.settings.disabled) {
-            // Whatever its values say of the past: the agent lives.
+            // The report proves that the agent is alive, however old its values are.
             let time = match standing {
                 Standing::Current { shift_s } => facts.time + shift_s,
                 Standing::Late => received,
@@ -224,12 +231,13 @@ impl Lane {
             values.push((held.id, reading));
         }
         self.note(id, facts, report, standing, remarks, (changes, parents));
-        // Lists may have the newest value first.
+        // Data lists may have the newest value first.
         values.sort_by_key(|(_, reading)| reading.time);
         Some(Resolved { agent: id, values, learn, over_limit })
     }
 
-    /// Keeps what the file changes of modules, and what it says of its agent; each trouble is told once.
+    /// Stores the report's changes to modules and to the agent's info, and raises one event for each new
+    /// remark.
     fn note(
         &mut self,
         id: AgentId,
@@ -254,7 +262,8 @@ impl Lane {
         }
         let Some(held) = self.roster.get_mut(id) else { return };
         let mut info = held.info.clone();
-        // Scripts send files for an agent, too, and say less of it.
+        // Scripts may also send reports for an agent, with fewer details. Do not clear the details that they
+        // omit.
         if !facts.agent.address.is_empty() {
             info.addresses.clone_from(&facts.info.addresses);
         }
@@ -262,7 +271,7 @@ impl Lane {
             info.fields.clone_from(&facts.info.fields);
         }
         info.set_parents(&parents);
-        // A fixed main address stays; the one that the file names first is then one of the others.
+        // A fixed main address is not replaced, so the report's first address becomes an additional address.
         let first = &facts.agent.address;
         if held.agent.fixed_ip && !first.is_empty() && *first != held.agent.address {
             info.addresses.insert(0, first.clone());
@@ -272,14 +281,15 @@ impl Lane {
             Standing::Current { shift_s } => shift_s,
             Standing::Late => info.clock_behind_s,
         };
-        // It wavers by a second or two.
+        // Ignore small changes: the measured skew jitters by a second or two.
         if (behind_s - info.clock_behind_s).abs() > 30 || behind_s == 0 {
             info.clock_behind_s = behind_s;
         }
-        // First: only so many remarks are stored.
+        // Put these first, because the number of stored remarks is limited.
         remarks.splice(..0, info.record_unsupported(&report.unused, now));
         remarks.extend(facts.info.remarks.iter().cloned());
-        // Of values each file speaks anew, of settings only one that changes them.
+        // Remarks about values are re-evaluated for every report, and remarks about settings only when the
+        // settings change.
         let of_values = |old: &Remark| matches!(old.about.as_str(), "time" | "twice" | "file" | "type");
         let names = LazyCell::new(|| {
             report.modules().map(|module| plain_name(module.name())).collect::<HashSet<_>>()
@@ -296,12 +306,14 @@ impl Lane {
         let agent = held.agent.clone();
         let module =
             |name: &str| held.modules.iter().find(|held| held.settings.name == name).map(|held| held.id);
-        // What comes and goes, as when two scripts report for one agent, is told once a day.
+        // A remark that keeps reappearing, as when two scripts report for one agent, raises only one event
+        // per day.
         held.told.retain(|_, at| now - *at < DAY_S);
         let is_news = |remark: &&Remark| {
             let mut hasher = DefaultHasher::new();
             (&remark.module, &remark.about).hash(&mut hasher);
-            // The first time counts, or what comes and goes all day would never be told again.
+            // Keep the first timestamp. Otherwise a remark that reappears all day would never raise another
+            // event.
             let before = held.told.len();
             held.told.entry(hasher.finish()).or_insert(now);
             held.told.len() > before
@@ -316,7 +328,7 @@ impl Lane {
         self.open.pack.inform(id, info);
     }
 
-    /// The name of an agent's parent that nobody here has, if it is time to look for it.
+    /// Returns the agent's id and its parent's name if the parent is not cached and a database lookup is due.
     pub(super) fn parent_to_find(&mut self, facts: &Facts) -> Option<(AgentId, String)> {
         let now = self.base.link.cluster_now_ms().div_euclid(1000);
         let id = *self.names.get(&facts.name)?;
@@ -333,7 +345,7 @@ impl Lane {
         Some((id, name.clone()))
     }
 
-    /// The parent that the file names, where it is another one than before.
+    /// Applies the parent agent that the report specifies, and returns it if it has changed.
     fn parent_of(&mut self, id: AgentId, facts: &Facts) -> Option<AgentId> {
         let found = self.reports.parent.take().filter(|(agent, _)| *agent == id);
         let held = self.roster.get_mut(id).filter(|held| names_parent(held, facts))?;
@@ -346,13 +358,14 @@ impl Lane {
     }
 }
 
-/// The file gives a parent that is news.
+/// Returns whether the report specifies a new parent agent that no operator setting overrides.
 fn names_parent(held: &HeldAgent, facts: &Facts) -> bool {
     let says_nothing = facts.parent.is_empty() || facts.parent == held.parent || facts.parent == facts.name;
     !says_nothing && !held.own.keeps(ModuleId(0), "parent")
 }
 
-/// Modules of a report that the agent does not have, and what cannot be made of it.
+/// Returns the report's modules that the agent does not have yet, and remarks about those that cannot be
+/// created.
 pub(super) fn missing(held: &HeldAgent, facts: &Facts, report: &PackedReport) -> (Vec<Module>, Vec<Remark>) {
     let names = Names::of(held);
     let is_new = |name: &str| names.find(name).is_none();
@@ -365,13 +378,13 @@ pub(super) fn missing(held: &HeldAgent, facts: &Facts, report: &PackedReport) ->
     let checks: HashSet<String> = checks.map(|held| plain_name(&held.settings.name)).collect();
     let is_check = |name: &str| checks.contains(&plain_name(name));
     let (missing, mut remarks) = described(report, interval_s, |name| is_new(name) && !is_check(name));
-    let text = "a network check has this name: what the file says of it is not taken";
+    let text = "a network check already has this name, so the module in the report is ignored";
     let of_checks = report.modules().filter(|module| is_new(module.name()) && is_check(module.name()));
     remarks.extend(of_checks.map(|module| remark(module.name(), "file", text.to_owned())));
     (missing, remarks)
 }
 
-/// Header values that an agent in learning mode takes over.
+/// Copies the header values that an agent in learning mode adopts from its reports.
 fn learn_header(
     agent: &mut elpis_monitor::Agent,
     facts: &Facts,
@@ -403,7 +416,8 @@ fn learn_header(
     }
 }
 
-/// What of a module's settings is not used. Patterns are those that the module has, whatever the file says by now.
+/// Returns remarks about invalid module settings. Patterns are checked as stored in the module, even if the
+/// report now has different ones.
 fn settings_remarks(name: &str, file: PackedModule<'_>, stands: &Module, interval_s: u32) -> Vec<Remark> {
     let of_file = module_of(file, interval_s).map_or_else(|_| Vec::new(), |(_, remarks)| remarks);
     let of_file = of_file.into_iter().map(|text| {
@@ -412,12 +426,13 @@ fn settings_remarks(name: &str, file: PackedModule<'_>, stands: &Module, interva
     });
     let patterns = [("str_critical", &stands.critical), ("str_warning", &stands.warning)];
     let patterns = patterns.into_iter().filter(|_| stands.is_text()).filter_map(|(about, threshold)| {
-        threshold.text.syntax_error().map(|why| remark(name, about, format!("{why}; its state is unknown")))
+        threshold.text.syntax_error().map(|why| remark(name, about, format!("{why}; the module's status is unknown")))
     });
     of_file.chain(patterns).collect()
 }
 
-/// Modules of a file that are wanted, by name, each once, and what cannot be one.
+/// Returns the report's modules whose names pass the filter, without duplicates, and remarks about invalid
+/// modules.
 pub(super) fn described(
     report: &PackedReport,
     interval_s: u32,

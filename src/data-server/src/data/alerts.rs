@@ -1,5 +1,6 @@
-//! Connects a lane's modules to the alert [`Evaluator`]: every change of a module's state, settings or rules leads to an
-//! evaluation, and its result goes into the same batch as the change. Everything but `lane.rs` is pure.
+//! Connects a lane's modules to the alert [`Evaluator`]. Every change of a module's state, settings or rules
+//! triggers an evaluation, whose result is written in the same batch as the change. Only the `lane` submodule
+//! performs I/O.
 
 mod aggregates;
 mod lane;
@@ -20,25 +21,26 @@ use elpis_store::{AgentSeen, LoadedAgent, Message, zone};
 use std::collections::{BTreeSet, HashMap};
 use std::num::NonZeroU64;
 
-/// The settings and the time of an evaluation. The second part is cluster time in Unix milliseconds.
+/// The context of an evaluation, and the cluster time in Unix milliseconds.
 pub(super) type Moment<'a> = (&'a Context<'a>, i64);
 
-/// The alerting of one lane.
+/// The alerting state of one lane.
 #[derive(Debug)]
 pub(super) struct Alerts {
     evaluator: Evaluator,
-    /// Rises when the rules change, which makes each module's list of rules stale.
+    /// Incremented when the rules change, which invalidates each module's cached list of rules.
     generation: NonZeroU64,
-    /// Agents whose modules all have to be evaluated.
+    /// Agents whose modules must all be evaluated.
     changed_agents: BTreeSet<AgentId>,
-    /// The same after a change of the rules, which concerns every agent. These come last.
+    /// Agents that must be evaluated after a rule change, which affects every agent. They have the lowest
+    /// priority.
     unchecked_agents: Vec<AgentId>,
-    /// The agent whose modules are being evaluated, and the id of the next one.
+    /// The agent being evaluated, and the id of its next module.
     cursor: Option<(AgentId, ModuleId)>,
     aggregates: AggregateQueue,
-    /// Agents whose checks were paused or resumed; their sources have to be told.
+    /// Agents whose checks were paused or resumed. Their sources must be notified.
     changed_checks: BTreeSet<AgentId>,
-    /// Reused between evaluations.
+    /// Output buffer, reused between evaluations.
     output: Output,
 }
 
@@ -63,7 +65,7 @@ impl Alerts {
         self.evaluator.revision()
     }
 
-    /// Takes changed rules, channels or downtimes.
+    /// Applies changed rules, channels or downtimes.
     pub(super) fn configure(&mut self, alerting: Alerting, roster: &Roster, ctx: &Context<'_>) {
         let Alerting { revision, rules, downtimes, .. } = &alerting;
         tracing::info!(revision, rules = rules.len(), downtimes = downtimes.len(), "alert rules loaded");
@@ -73,7 +75,7 @@ impl Alerts {
         }
     }
 
-    /// Evaluates every module again, because something changed that may concern any of them.
+    /// Schedules all modules for re-evaluation, after a change that may affect any of them.
     pub(super) fn recheck_all(&mut self, roster: &Roster) {
         self.unchecked_agents = roster.agents().map(|held| held.agent.id).collect();
     }
@@ -82,12 +84,13 @@ impl Alerts {
         self.evaluator.set_cascade(cascade, now);
     }
 
-    /// Called once a second.
+    /// Advances the evaluator's clock. Called once per second.
     pub(super) fn tick(&mut self, ctx: &Context<'_>) {
         self.evaluator.tick(ctx, &zone(ctx.settings));
     }
 
-    /// Puts an agent that was read from the database into the roster: one that was taken over, or that an operator changed.
+    /// Caches an agent that was read from the database after a takeover or an operator's change, and
+    /// schedules its evaluation.
     pub(super) fn load_agent(
         &mut self,
         roster: &mut Roster,
@@ -112,7 +115,7 @@ impl Alerts {
         self.changed_agents.insert(id);
     }
 
-    /// Makes the outcome of a sample the module's state, and evaluates the module's alerts.
+    /// Applies a sample's outcome to the module's state and evaluates the module's alerts.
     pub(super) fn settle(
         &mut self,
         agent: &mut HeldAgent,
@@ -153,7 +156,7 @@ impl Alerts {
         }
     }
 
-    /// Acts on the findings of unknown detection.
+    /// Applies the results of unknown detection.
     pub(super) fn take_findings(
         &mut self,
         roster: &mut Roster,
@@ -161,7 +164,7 @@ impl Alerts {
         moment: Moment<'_>,
         pack: &mut Pack,
     ) {
-        // First, so that such an agent raises no alert.
+        // Disable agents first, so that an auto-disabled agent raises no alert.
         for event in findings.auto_disabled {
             let Some(held) = roster.get_mut(event.agent) else { continue };
             held.agent.disabled = true;
@@ -182,14 +185,14 @@ impl Alerts {
         }
     }
 
-    /// Whether [`Alerts::evaluate_next`] has anything to do.
+    /// Returns whether [`Alerts::evaluate_next`] has work to do.
     pub(super) fn has_work(&self, now: i64) -> bool {
         let has_agents = !(self.changed_agents.is_empty() && self.unchecked_agents.is_empty());
         has_agents || self.cursor.is_some() || self.evaluator.has_due(now)
     }
 
-    /// Does one step of the evaluations that no sample asks for: of a module whose timer is due, or of the next module of a
-    /// changed agent. Agents of shards that are not held are left to their next owner.
+    /// Runs one evaluation that is not triggered by a sample: a module whose timer is due, or the next module
+    /// of a changed agent. Agents of inactive shards are left to their next owner.
     pub(super) fn evaluate_next(
         &mut self,
         roster: &mut Roster,

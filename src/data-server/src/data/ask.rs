@@ -1,4 +1,5 @@
-//! What a lane asks the database on the way of a report. The loop goes on meanwhile; the reports wait for the answer.
+//! Database requests that a lane needs in order to process a report. They run in background tasks, so the
+//! lane's loop continues while the reports wait.
 
 use super::facts::Facts;
 use super::intake::Intake;
@@ -15,25 +16,25 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const AGAIN: Duration = Duration::from_millis(100);
-/// `tgroup` row of agents whose file names no group that exists.
+/// The `tgroup` row for agents whose report specifies no existing group.
 const UNKNOWN_GROUP: GroupId = GroupId(10);
 
-/// An answer that the reports waited for.
+/// The result of a background request that reports are waiting for.
 #[derive(Debug)]
 pub(super) enum Answer {
-    /// Reports that are recorded, and since when.
+    /// The keys of already committed reports, with their receive times.
     Known(HashMap<[u8; 32], i64>),
-    /// Agents and modules that reports lacked were made, or found.
+    /// The missing agents and modules were created, or already existed.
     Made(Result<Vec<Outcome>, CommitError>),
-    /// Who has the name that a file gives as parent.
+    /// An agent, and the agent that has the parent name from its report, if any.
     Parent(AgentId, Option<AgentId>),
-    /// Stored samples of these modules since these times.
+    /// An agent, the requested modules with their start times, and their stored samples.
     Curves(AgentId, Vec<(ModuleId, i64)>, HashMap<ModuleId, StoredRows>),
-    /// A file was handed on to the shard that it belongs to; `false` = that failed.
+    /// A report was forwarded to the shard that it belongs to. `false` if forwarding failed.
     HandedOn(Entry, bool),
 }
 
-/// Asks until there is an answer.
+/// Retries a database query until it succeeds, and records each result in the health tracker.
 pub(super) async fn asked<T>(
     base: &Base,
     part: &'static str,
@@ -52,7 +53,7 @@ pub(super) async fn asked<T>(
     }
 }
 
-/// Has agents and modules made until each stands or cannot be made.
+/// Creates agents and modules, retrying until each one exists or has failed permanently.
 async fn create(
     (base, writer, intake): (&Base, &Writer, &Intake),
     lacking: Vec<Lack>,
@@ -72,7 +73,8 @@ async fn create(
             Some(agent) => New::Modules(agent, modules),
             None => {
                 let group = group_of(&groups, &facts);
-                // The agent's clock is stored with its first file: whoever judges that must not compare it with itself.
+                // `last_remote_contact` is only stored with the first report. Otherwise the data server that
+                // evaluates that report would compare the report's clock with itself.
                 let agent = Agent { group, last_contact: now, ..facts.agent };
                 New::Agent(Box::new(agent), modules)
             }
@@ -93,7 +95,7 @@ async fn create(
             Err(CommitError::NoLease) => {}
             Err(CommitError::Unknown(why) | CommitError::NotDone(why)) => {
                 base.health.failed("create", &why);
-                // What takes too long together is made in parts.
+                // The transaction may have timed out, so retry with smaller chunks.
                 at_once = at_once.div_ceil(2);
             }
         }
@@ -106,7 +108,7 @@ async fn create(
 }
 
 impl Lane {
-    /// Asks beside the loop; until the answer is there no further report is taken.
+    /// Runs a request in a background task. No further report is processed until the result arrives.
     pub(super) fn ask(&mut self, question: impl Future<Output = Answer> + 'static) {
         self.is_asking = true;
         self.ask_beside(question);
@@ -115,7 +117,7 @@ impl Lane {
     fn ask_beside(&self, question: impl Future<Output = Answer> + 'static) {
         let answers = self.answers_in.clone();
         tokio::task::spawn_local(within(self.session.clone(), async move {
-            // Nobody listens only when the session is over.
+            // Sending fails only after the session has ended.
             let _ = answers.send(question.await).await;
         }));
     }
@@ -127,7 +129,7 @@ impl Lane {
         });
     }
 
-    /// Other reports go on meanwhile.
+    /// Starts creating agents and modules. Other reports are processed in the meantime.
     pub(super) fn ask_lacking(&self, lacking: Vec<Lack>) {
         let (base, writer) = (self.base.clone(), self.writer.clone());
         let now = base.link.cluster_now_ms().div_euclid(1000);
@@ -142,7 +144,7 @@ impl Lane {
         self.ask(async move { Answer::Parent(agent, base.store.agent_named(&name).await.ok().flatten()) });
     }
 
-    /// Other agents' reports go on meanwhile.
+    /// Starts loading stored samples. Reports of other agents are processed in the meantime.
     pub(super) fn ask_curves(&self, agent: AgentId, wanted: [Vec<(ModuleId, i64)>; 2]) {
         let base = self.base.clone();
         self.ask_beside(async move {
@@ -155,7 +157,7 @@ impl Lane {
     }
 }
 
-/// The file's group, if it exists and the file knows its password; else the one for strangers.
+/// Returns the report's group if it exists and the report has its password, and the default group otherwise.
 fn group_of(groups: &[Group], facts: &Facts) -> GroupId {
     let open = |password: &str| password.is_empty() || password == facts.group_password;
     let named = |plain: bool| {
@@ -173,17 +175,18 @@ async fn curves(base: &Base, modules: &[(ModuleId, i64)], text: bool) -> HashMap
     loop {
         match base.store.stored_since(modules, text).await {
             Ok(stored) => {
-                base.health.ok("curves");
+                base.health.ok("late samples");
                 return stored;
             }
-            // Too much to be read: its late values are refused, and other files go on.
+            // There is too much to read. Give up, so that the late samples are rejected and other reports can
+            // proceed.
             Err(StoreError::Timeout { .. }) if slow == 2 => {
-                base.health.ok("curves");
+                base.health.ok("late samples");
                 return HashMap::new();
             }
             Err(error) => {
                 slow += u32::from(matches!(error, StoreError::Timeout { .. }));
-                base.health.failed("curves", &error);
+                base.health.failed("late samples", &error);
             }
         }
         sleep(AGAIN).await;

@@ -1,4 +1,5 @@
-//! A lane's sources: what they are told to find out, and who is still at it.
+//! The sources connected to a lane: which shards' checks each one runs, and which shards it is still
+//! draining.
 
 use super::sources::Voice;
 use crate::roster::HeldAgent;
@@ -6,21 +7,21 @@ use elpis_monitor::{ModuleId, interval_of};
 use elpis_source_api::{AgentChecks, Order, ToSource};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// Checks in one message, about.
+/// Approximate number of checks per message.
 const MESSAGE: usize = 2_000;
 
-/// A source that is connected.
+/// A connected source.
 #[derive(Debug)]
 struct Attendant {
     voice: Voice,
-    /// Shards whose checks it runs, and since when (server clock).
+    /// The shards whose checks the source runs, each with its subscription time (cluster time, Unix seconds).
     wants: BTreeMap<u16, i64>,
-    /// Shards that it has been told to finish.
+    /// Shards that the source has been asked to drain.
     leaving: BTreeSet<u16>,
     under_way: HashSet<ModuleId>,
 }
 
-/// All of them.
+/// All connected sources, by connection id.
 #[derive(Debug, Default)]
 pub(super) struct Attendants(BTreeMap<u64, Attendant>);
 
@@ -35,7 +36,7 @@ impl Attendants {
         self.0.remove(&id);
     }
 
-    /// Gives back the shards that it did not run before.
+    /// Replaces the source's subscribed shards and returns the newly added ones.
     pub(super) fn wants(&mut self, id: u64, shards: &[u16], now: i64) -> Vec<u16> {
         let Some(attendant) = self.0.get_mut(&id) else { return Vec::new() };
         let before = std::mem::take(&mut attendant.wants);
@@ -50,7 +51,7 @@ impl Attendants {
         }
     }
 
-    /// Shards leave: whoever runs their checks is to finish.
+    /// Asks the sources that run checks of these shards to drain them.
     pub(super) fn leave(&mut self, shards: &[u16]) {
         for attendant in self.0.values_mut() {
             let mine: Vec<u16> =
@@ -68,12 +69,12 @@ impl Attendants {
         }
     }
 
-    /// Somebody still has to deliver something of these shards.
+    /// Returns whether any source is still draining one of these shards.
     pub(super) fn are_finishing(&self, shards: &[u16]) -> bool {
         self.0.values().any(|attendant| shards.iter().any(|shard| attendant.leaving.contains(shard)))
     }
 
-    /// These shards are judged here now.
+    /// Notifies all sources that this data server now owns these shards.
     pub(super) fn judges(&mut self, shards: &[u16]) {
         for attendant in self.0.values_mut() {
             attendant.leaving.retain(|shard| !shards.contains(shard));
@@ -81,17 +82,18 @@ impl Attendants {
         }
     }
 
-    /// Somebody runs the checks of this shard: since when (server clock).
+    /// Returns since when (cluster time, Unix seconds) a source has been running the shard's checks, or
+    /// `None` if no source runs them.
     pub(super) fn since(&self, shard: u16) -> Option<i64> {
         self.0.values().filter_map(|attendant| attendant.wants.get(&shard)).min().copied()
     }
 
-    /// It is being checked right now, for a while already.
+    /// Returns whether a source has reported a long-running check of this module.
     pub(super) fn is_under_way(&self, module: ModuleId) -> bool {
         self.0.values().any(|attendant| attendant.under_way.contains(&module))
     }
 
-    /// Tells those who run them all checks of these shards; `agents` gives those of one.
+    /// Sends all checks of these shards to the subscribed sources. `agents` returns the checks of one shard.
     pub(super) fn feed(&self, shards: &[u16], agents: impl Fn(u16) -> Vec<AgentChecks>) {
         for attendant in self.0.values() {
             let (mut message, mut checks) = (Vec::new(), 0);
@@ -110,7 +112,7 @@ impl Attendants {
         }
     }
 
-    /// Tells those who run them the checks of an agent that changed.
+    /// Sends the checks of a changed agent to the subscribed sources.
     pub(super) fn feed_agent(&self, agent: &AgentChecks) {
         for attendant in self.0.values().filter(|attendant| attendant.wants.contains_key(&agent.shard)) {
             attendant.voice.say(&ToSource::Agents(vec![agent.clone()]));
@@ -118,10 +120,10 @@ impl Attendants {
     }
 }
 
-/// PURE: what is to be found out of an agent.
+/// Returns the checks that a source has to run for an agent.
 pub(super) fn checks_of(held: &HeldAgent) -> AgentChecks {
     let HeldAgent { agent, shard, modules, .. } = held;
-    // In safe mode, only the check runs that can end it.
+    // In safe mode, only the check that can end safe mode runs.
     let safe = held.stopped_but();
     let runs = modules.iter().filter(|held| !held.settings.disabled && !agent.disabled);
     let runs = runs.filter(|held| safe.is_none_or(|safe| safe == held.id));

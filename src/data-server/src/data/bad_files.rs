@@ -1,4 +1,5 @@
-//! Saves the rejected reports of a batch in the spool's `bad/` folder, and reports what that folder loses.
+//! Saves a batch's rejected reports in the spool's `bad/` directory, and raises an event when files there are
+//! deleted or cannot be saved.
 
 use super::open::Finish;
 use super::reports::trouble;
@@ -6,7 +7,7 @@ use crate::base::Base;
 use elpis_monitor::Event;
 use elpis_tentacle::spool::{BadLosses, Spool};
 
-/// Losses are added up, and reported this often at most.
+/// Minimum interval between events about lost files, in seconds. Losses accumulate in between.
 const EVENT_INTERVAL_S: i64 = 60;
 
 #[derive(Debug, Default)]
@@ -16,8 +17,10 @@ pub(super) struct BadFiles {
 }
 
 impl BadFiles {
-    /// Call it before the commit: afterwards the reports count as processed, and a crash would lose them. Returns an event
-    /// to add to the batch.
+    /// Copies the rejected reports to `bad/` and returns an event to add to the batch, if one is due.
+    ///
+    /// Must be called before the commit: afterwards the reports count as processed, and a crash would lose
+    /// them.
     pub(super) async fn save(&mut self, base: &Base, spool: &Spool, finish: &[Finish]) -> Option<Event> {
         let rejected = |finish: &Finish| match finish {
             Finish::Bad(entry, reason) => Some((entry.clone(), reason.clone())),
@@ -49,7 +52,7 @@ impl BadFiles {
         let parts = [
             (deleted > 0)
                 .then(|| format!("it is full ({files} files or {mib} MiB); oldest files deleted: {deleted}")),
-            (unsaved > 0).then(|| format!("refused reports that could not be saved and are lost: {unsaved}")),
+            (unsaved > 0).then(|| format!("rejected reports that could not be saved and are lost: {unsaved}")),
             error.map(|error| error.to_string()),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();

@@ -1,4 +1,5 @@
-//! Reports of the built-in agent. They take the same path as any agent's report; only the cluster may send them.
+//! Reports of the built-in agent. They follow the same path as any other report, but only the cluster may
+//! send them.
 
 use super::parsed::Parsed;
 use crate::roster::HeldAgent;
@@ -10,21 +11,23 @@ use elpis_monitor::{ModuleId, ModuleType, Reading, Threshold, plain_name};
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// How the keys of its reports begin in `treport_done`, so that they can be told from those of agents' files.
+/// Prefix of the built-in agent's report keys in `treport_done`, which distinguishes them from the keys of
+/// other reports.
 pub(super) const KEY_PREFIX: &[u8; 8] = b"built-in";
 const NOT_MEASURED: &str = "Not measured: its node is down or was removed, or the feature is not in use";
 
-/// What a report says about each of the built-in agent's modules, with the remark to show.
+/// A report's observation for each of the built-in agent's modules, with the note to display.
 pub(super) type Observations = HashMap<ModuleId, (Observation, String)>;
 
-/// Why a report must be refused, if it claims to be from the built-in agent and is not.
+/// Returns the rejection reason if a report falsely claims to be from the built-in agent.
 pub(super) fn impersonation(parsed: &Parsed) -> Option<String> {
     (parsed.measurements.is_none() && parsed.agent().is_some_and(is_built_in)).then(|| {
         format!("the agent name {AGENT_NAME} is reserved for self-monitoring; give the agent another name")
     })
 }
 
-/// The report from which the agent and missing modules are created. Its values are placeholders: see [`observations`].
+/// Builds the report from which the agent and its missing modules are created. Its values are placeholders:
+/// see [`observations`].
 pub(super) fn report(time: i64, measurements: &[Measurement]) -> PackedReport {
     let attributes = [
         ("agent_name", AGENT_NAME.to_owned()),
@@ -66,8 +69,8 @@ fn module(definition: &Definition) -> ReportModule {
     }
 }
 
-/// Assigns the measurements to the agent's modules. A report is complete, so a module that it omits is not applicable;
-/// a placeholder for each of those is added to `values`.
+/// Assigns the measurements to the agent's modules. A report is always complete, so any module that it omits
+/// is not applicable and gets a placeholder in `values`.
 pub(super) fn observations(
     agent: &HeldAgent,
     measurements: &[Measurement],

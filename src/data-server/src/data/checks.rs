@@ -1,4 +1,4 @@
-//! What sources deliver, taken into the open batch.
+//! Handles messages from sources and adds their check results to the open batch.
 
 use super::attend::checks_of;
 use super::lane::Lane;
@@ -10,7 +10,7 @@ use elpis_source_api::Checked;
 use elpis_store::{AgentSeen, ServerKind};
 use std::sync::Arc;
 
-/// Longest step in which an agent's own row learns of contacts.
+/// Maximum interval between updates of the last contact in the agent's row, in seconds.
 const CONTACT_STEP_S: i64 = 30;
 
 impl Lane {
@@ -33,7 +33,7 @@ impl Lane {
         }
     }
 
-    /// Tells sources what is to be found out of these shards.
+    /// Sends the checks of these shards to the subscribed sources.
     pub(super) fn feed(&mut self, shards: &[u16]) {
         let roster = &self.roster;
         self.attendants.feed(shards, |shard| {
@@ -42,7 +42,7 @@ impl Lane {
         });
     }
 
-    /// Takes the delivery into the open batch; a suspect has one to itself.
+    /// Adds the pending delivery to the open batch. A suspected poison result gets a batch of its own.
     pub(super) fn take_delivery(&mut self) {
         let Some(Delivery { receipt, run, mut checks, reports }) = self.delivery.take() else { return };
         let now = self.base.link.cluster_now_ms();
@@ -62,7 +62,7 @@ impl Lane {
             }
             taken += 1;
             if let Some(Suspicion::Guilty(why)) = suspicion {
-                let text = format!("the database refuses its value: {why}");
+                let text = format!("the database rejected the check's value: {why}");
                 (checked.found, checked.note) = (Err(text), String::new());
             }
             is_back |= !self.take_result(checked, by.as_ref(), now.div_euclid(1000));
@@ -79,12 +79,12 @@ impl Lane {
         }
     }
 
-    /// `false` = its shard is judged elsewhere.
+    /// Processes one check result. Returns `false` if this lane does not own the result's shard.
     fn take_result(&mut self, checked: &mut Checked, by: Option<&Arc<str>>, now: i64) -> bool {
         if !self.takes(checked.shard) {
             return false;
         }
-        // Who is not there any more needs no value.
+        // The result is dropped if its module no longer exists.
         self.record(checked, by, now);
         true
     }
@@ -103,7 +103,7 @@ impl Lane {
         let found = std::mem::replace(&mut checked.found, Ok(String::new()));
         let answers = found.is_ok();
         let outcome = match found {
-            // Only that it ran.
+            // Paused by safe mode: record only that the check ran.
             _ if is_stopped && checked.slot > held.state.last_slot => {
                 let state = ModuleState { last_slot: checked.slot, ..held.state.clone() };
                 Outcome { state, state_row_changed: true, ..Outcome::default() }
@@ -111,7 +111,7 @@ impl Lane {
             _ if is_stopped => return None,
             Ok(raw) => {
                 let reading = Reading { time: checked.slot, raw, given_status: None };
-                // A remark is none of the rules' business.
+                // `last_error` may hold an informational note, which must not affect the evaluation.
                 let before = std::mem::take(&mut held.state.last_error);
                 let outcome = process(&agent.agent, &module, &held.state, &reading, &ctx);
                 let outcome = remarked(outcome, &before, std::mem::take(&mut checked.note));
@@ -138,8 +138,8 @@ impl Lane {
         {
             check.forced = false;
         }
-        // A contact row says each contact; the agent's own row follows in steps, so that it is not written a thousand
-        // times a second.
+        // The contact row records every contact. The agent's row is updated less often, so that it is not
+        // written a thousand times per second.
         let step = i64::from(agent.agent.interval_s / 2).clamp(1, CONTACT_STEP_S);
         if answers && now - agent.agent.last_contact >= step {
             agent.agent.last_contact = now;
@@ -155,7 +155,7 @@ impl Lane {
     }
 }
 
-/// Adds a remark to a value that was accepted.
+/// Attaches a note to the outcome of an accepted value.
 fn remarked(mut outcome: Outcome, before: &str, remark: String) -> Outcome {
     if outcome.duplicate || !outcome.state.last_error.is_empty() {
         return outcome;

@@ -1,4 +1,5 @@
-//! Values of compound alerts: whether they have fired is read from the database, as their modules may be anywhere.
+//! Produces the values of compound alert modules. Whether a compound alert has fired is read from the
+//! database, because its input modules may belong to any shard.
 
 use super::lane::Lane;
 use elpis_monitor::{
@@ -6,11 +7,11 @@ use elpis_monitor::{
 };
 use elpis_store::ServerKind;
 
-const GONE: &str = "one of the modules that it looks at was deleted; change the compound alert";
+const GONE: &str = "one of its input modules was deleted; edit the compound alert";
 
 impl Lane {
-    /// Their modules have a value for each interval, and one at once when it changes. One that cannot be judged says nothing,
-    /// and so goes unknown.
+    /// Records a value for each compound alert module once per interval, and immediately when the value
+    /// changes. A compound alert that cannot be evaluated produces no value, so its module becomes unknown.
     pub(super) fn take_compounds(&mut self, compounds: &[(ModuleId, Option<bool>)]) {
         let now_ms = self.base.link.cluster_now_ms();
         let now = now_ms.div_euclid(1000);
@@ -37,7 +38,7 @@ impl Lane {
     }
 }
 
-/// `None` = there is nothing new to say.
+/// Returns the outcome for a compound alert module, or `None` if there is nothing new to record.
 fn judged(
     agent: &Agent,
     module: &Module,

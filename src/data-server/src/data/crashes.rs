@@ -1,9 +1,11 @@
-//! Finds the report that crashes the data server, so that it is quarantined instead of crashing one node after another.
+//! Identifies a report that crashes the data server, so that it is quarantined instead of crashing one node
+//! after another.
 //!
-//! While a report is parsed or evaluated, its key is in a marker file. A key that the next start finds there counts as a
-//! crash, whatever ended the process. Waiting for the disk or the database is not marked, so an ordinary kill hardly ever hits
-//! the same report twice. Work on a whole batch counts only if it panics. A report with one crash is processed while nothing
-//! else is, so the second crash is never attributed to a bystander.
+//! While a report is being parsed or evaluated, its key is in a marker file. A key found there at the next
+//! start counts as a crash, regardless of what ended the process. Time spent waiting for the disk or the
+//! database is not marked, so an ordinary kill is very unlikely to hit the same report twice. Work on a whole
+//! batch counts only if it panics. A report with one crash is processed exclusively, so the second crash is
+//! never attributed to an unrelated report.
 
 use elpis_store::ReportCrash;
 use std::cell::RefCell;
@@ -19,15 +21,15 @@ use std::time::{Duration, Instant};
 type ReportKey = [u8; 32];
 type Batch = (Arc<Crashes>, Arc<[ReportKey]>);
 
-/// Crashes after which a report is quarantined.
+/// Number of crashes after which a report is quarantined.
 pub(super) const MAX_CRASHES: usize = 2;
 pub(super) const QUARANTINE_REASON: &str = "it was being processed during two crashes of the data server and is quarantined in the spool's bad/ folder";
 
-/// Keys in progress, one slot for each thread that works on a report; all zeros = a free slot.
+/// File with the keys in progress, one slot per thread that is processing a report. A free slot is all zeros.
 const MARKER_FILE: &str = "reports-in-progress";
-/// Keys of batches that panicked.
+/// File with the report keys of batches that panicked.
 const PANIC_FILE: &str = "reports-in-panic";
-/// Crashes that are not in the database yet, as JSON.
+/// JSON file with the crashes that are not in the database yet.
 const PENDING_FILE: &str = "crashes.json";
 const FREE: ReportKey = [0; 32];
 
@@ -41,9 +43,9 @@ pub(super) struct Crashes {
     folder: PathBuf,
     marker: File,
     marker_failed: AtomicBool,
-    /// Since when each slot of the marker file has been in use.
+    /// The start time of the work in each slot of the marker file, or `None` if the slot is free.
     slots: Mutex<Vec<Option<Instant>>>,
-    /// Held exclusively for a report that has crashed once.
+    /// Write-locked while processing a report that has crashed once, and read-locked for all other reports.
     processing: RwLock<()>,
     known: Mutex<Known>,
 }
@@ -51,7 +53,7 @@ pub(super) struct Crashes {
 #[derive(Debug, Default)]
 struct Known {
     pending: Vec<ReportCrash>,
-    /// Ids of the crashes of each report, on any node.
+    /// The ids of each report's crashes, on any node.
     by_report: HashMap<ReportKey, BTreeSet<u64>>,
 }
 
@@ -67,12 +69,13 @@ fn read_if_exists(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 impl Crashes {
-    /// `folder` is private to this node's data server.
+    /// Opens the crash records in `dir`, which must be private to this node's data server.
     pub(super) fn open(folder: &Path) -> io::Result<Crashes> {
         let marker =
             OpenOptions::new().write(true).create(true).truncate(false).open(folder.join(MARKER_FILE))?;
         let pending = read_if_exists(&folder.join(PENDING_FILE))?;
-        // A power cut may leave the file empty. A report that crashes again is counted again.
+        // A power failure may leave the file empty. That is harmless: a report that crashes again is counted
+        // again.
         let pending = serde_json::from_slice(&pending).unwrap_or_default();
         Ok(Crashes {
             folder: folder.to_owned(),
@@ -92,7 +95,7 @@ impl Crashes {
         let keys = files.iter().flat_map(|bytes| bytes.as_chunks().0).filter(|key| **key != FREE);
         let keys: BTreeSet<ReportKey> = keys.copied().collect();
         let mut id = [0; 8];
-        aws_lc_rs::rand::fill(&mut id).map_err(|_| io::Error::other("no random numbers"))?;
+        aws_lc_rs::rand::fill(&mut id).map_err(|_| io::Error::other("cannot generate a random crash id"))?;
         let mut known = lock(&self.known);
         known.pending.extend(keys.iter().map(|&report| ReportCrash {
             report,
@@ -105,7 +108,7 @@ impl Crashes {
         lock(&self.slots).clear();
         self.marker.set_len(0)?;
         if !keys.is_empty() {
-            tracing::warn!(reports = keys.len(), "the data server ended while it was processing reports");
+            tracing::warn!(reports = keys.len(), "the data server crashed or was killed while processing reports");
             fs::write(panic_file, [])?;
             self.save(&known)?;
         }
@@ -116,12 +119,12 @@ impl Crashes {
         fs::write(self.folder.join(PENDING_FILE), serde_json::to_vec(&known.pending)?)
     }
 
-    /// Crashes that other nodes do not know about yet.
+    /// Returns the crashes that are not in the database yet.
     pub(super) fn pending(&self) -> Vec<ReportCrash> {
         lock(&self.known).pending.clone()
     }
 
-    /// Replaces what is known with all crashes in the database, plus those that are still pending.
+    /// Replaces the known crashes with those in the database, plus those that are still pending.
     pub(super) fn update(&self, stored: &[ReportCrash]) -> io::Result<()> {
         let mut known = lock(&self.known);
         let pending = known.pending.len();
@@ -134,7 +137,7 @@ impl Crashes {
         if known.pending.len() < pending { self.save(&known) } else { Ok(()) }
     }
 
-    /// How often the data server crashed while it processed this report.
+    /// Returns the number of crashes that occurred while this report was being processed.
     pub(super) fn count(&self, report: &ReportKey) -> usize {
         lock(&self.known).by_report.get(report).map_or(0, BTreeSet::len)
     }
@@ -161,7 +164,8 @@ impl Crashes {
         result
     }
 
-    /// Not synced: the page cache outlives the process.
+    /// Writes a key to a slot of the marker file. No fsync is needed, because the page cache outlives the
+    /// process.
     fn mark(&self, slot: usize, key: &ReportKey) {
         if let Err(error) = self.marker.write_all_at(key, (slot * key.len()) as u64)
             && !self.marker_failed.swap(true, Ordering::Relaxed)
@@ -170,12 +174,13 @@ impl Crashes {
         }
     }
 
-    /// How long the oldest work on a report has been running.
+    /// Returns how long the oldest in-progress report has been running.
     pub(super) fn longest_in_progress(&self) -> Duration {
         lock(&self.slots).iter().flatten().map(Instant::elapsed).max().unwrap_or_default()
     }
 
-    /// Runs work on several reports at once. A panic in it counts as their first crash, or as any crash of a single report.
+    /// Runs work on several reports at once. A panic counts as a crash for each report that has none yet, and
+    /// always counts if the batch has only one report.
     pub(super) async fn track_batch<F: Future>(
         self: &Arc<Self>,
         reports: Arc<[ReportKey]>,
@@ -184,7 +189,7 @@ impl Crashes {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
             let previous = std::panic::take_hook();
-            // The hook runs before a release build aborts.
+            // Use a panic hook because it runs even in release builds, which abort on panic.
             std::panic::set_hook(Box::new(move |info| {
                 previous(info);
                 if let Ok(Some((crashes, reports))) = BATCH.try_with(RefCell::take)

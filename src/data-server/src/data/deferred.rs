@@ -1,5 +1,6 @@
-//! Reports that yield to those of other agents: long ones, those of agents whose reports are slow to evaluate, and those that
-//! must stay behind such a report. Agents take turns, and each agent's reports keep their order.
+//! Low-priority queue for reports that yield to those of other agents: long reports, reports of agents that
+//! are slow to evaluate, and reports that must stay behind either. Agents are served round-robin, and each
+//! agent's reports keep their order.
 
 use super::parsed::Parsed;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -7,15 +8,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// An agent with a report that takes this long is slow for [`SLOW_FOR`].
+/// A report that takes this long marks its agent as slow for [`SLOW_AGENT_PERIOD`].
 const SLOW_REPORT: Duration = Duration::from_millis(50);
 const SLOW_FOR: Duration = Duration::from_secs(60);
-/// Above this, the shards of deferred reports are not read; above twice as much, no shard is.
+/// Queue size above which the shards of deferred reports are not read. At twice this size, no shard is read.
 const MAX_BYTES: usize = 32 << 20;
-/// Memory of a report besides its content.
+/// Estimated memory use of a report in addition to its content.
 const OVERHEAD_BYTES: usize = 1_024;
 
-/// Held by the one report of an agent that is being processed. Dropping it lets the next one proceed.
+/// Held by the one report of an agent that is currently being processed. Dropping the permit lets the next
+/// report proceed.
 #[derive(Debug, Default)]
 pub(super) struct Permit(Arc<()>);
 
@@ -43,7 +45,7 @@ impl Queue {
 #[derive(Debug, Default)]
 pub(super) struct Deferred {
     queues: HashMap<String, Queue>,
-    /// Agents with queued reports, in the order of their turns.
+    /// Agents with queued reports, in round-robin order.
     turns: VecDeque<String>,
     bytes: usize,
     paused_until: Option<Instant>,
@@ -58,13 +60,13 @@ fn size(report: &Parsed) -> usize {
 }
 
 impl Deferred {
-    /// Whether the report has to wait for a turn.
+    /// Returns whether the report must be deferred.
     pub(super) fn applies_to(&self, report: &Parsed) -> bool {
         let is_queued = || !self.queues.is_empty() && self.queues.contains_key(agent_of(report));
         report.permit.is_none() && (report.parts.is_some() || is_queued())
     }
 
-    /// Queues a report: first if it has just had a turn, otherwise last.
+    /// Queues a report: at the front of its agent's queue if it holds the permit, otherwise at the back.
     pub(super) fn push(&mut self, mut report: Parsed) {
         let agent = agent_of(&report).to_owned();
         let queue = self.queues.entry(agent.clone()).or_default();
@@ -78,12 +80,13 @@ impl Deferred {
         }
     }
 
-    /// Keeps the agent's later reports behind this one, which has to wait elsewhere.
+    /// Keeps the agent's later reports behind this one, which is waiting in another queue.
     pub(super) fn block_behind(&mut self, report: &mut Parsed) {
         self.queues.entry(agent_of(report).to_owned()).or_default().grant(report);
     }
 
-    /// Records how long a report took. A pause after a slow one lets commits proceed, which share the thread.
+    /// Records how long a report took. A slow report is followed by a pause, so that commits on the same
+    /// thread can proceed.
     pub(super) fn record_duration(&mut self, report: &Parsed, elapsed: Duration, now: Instant) {
         if elapsed >= SLOW_REPORT {
             self.queues.entry(agent_of(report).to_owned()).or_default().slow_until = Some(now + SLOW_FOR);
@@ -91,7 +94,7 @@ impl Deferred {
         }
     }
 
-    /// When [`Deferred::next_turn`] will have a report.
+    /// Returns when [`DeferredQueue::pop_next`] should be called next, or `None` if no report is ready.
     pub(super) fn due_at(&self, now: Instant) -> Option<Instant> {
         self.next_agent().map(|_| self.paused_until.map_or(now, |until| until.max(now)))
     }
@@ -112,7 +115,8 @@ impl Deferred {
         Some(report)
     }
 
-    /// After a report that held the permit: unless its agent is slow, the reports behind it need no turns.
+    /// Called after a report that held the permit. Removes and returns the reports queued behind it, unless
+    /// its agent is slow.
     pub(super) fn release_behind(&mut self, report: &Parsed, now: Instant) -> VecDeque<Parsed> {
         let agent = agent_of(report);
         if report.permit.is_none() || self.queues.get(agent).is_none_or(|queue| queue.is_slow(now)) {
@@ -124,12 +128,12 @@ impl Deferred {
         reports
     }
 
-    /// Forgets agents whose reports no longer need turns.
+    /// Removes the agents whose reports no longer need to be deferred.
     pub(super) fn expire(&mut self, now: Instant) {
         self.queues.retain(|_, queue| !queue.reports.is_empty() || queue.is_busy() || queue.is_slow(now));
     }
 
-    /// Shards from which no more files are to be read for now.
+    /// Returns the shards from which no more reports may be read for now.
     pub(super) fn paused_shards(&self) -> HashSet<u16> {
         if self.bytes < MAX_BYTES {
             return HashSet::new();

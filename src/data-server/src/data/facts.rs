@@ -1,4 +1,4 @@
-//! What a data file says about its agent and modules, in our types. Pure.
+//! Converts a report's agent header, module settings and values to the monitoring types. No I/O.
 
 use elpis_agentxml::{Clock, PackedModule, PackedReport, XmlError};
 use elpis_monitor::{
@@ -8,14 +8,15 @@ use elpis_monitor::{
 use elpis_store::ModuleSeen;
 use jiff::tz::TimeZone;
 
-/// Interval of an agent that names none.
+/// Interval of an agent whose reports specify none, in seconds.
 pub(super) const INTERVAL_S: u32 = 300;
-/// Longest name of a module, in characters.
+/// Maximum length of a module name, in characters.
 const LONGEST: usize = 600;
 const MAX_TEXT_CHARS: usize = 16_000;
-/// Further addresses and custom fields kept of an agent.
+/// Maximum number of additional addresses, and of custom fields, stored per agent.
 const MOST: usize = 100;
-/// Tags that this product takes, or that say nothing to a person.
+/// Module tags that are left out of the extended info, because Elpis interprets them or they mean nothing to
+/// a user.
 const TAKEN: &[&str] = &[
     "critical_instructions",
     "critical_inverse",
@@ -56,30 +57,31 @@ const TAKEN: &[&str] = &[
     "warning_inverse",
 ];
 
-/// Header of a data file.
+/// The header of a report.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Facts {
-    /// Identity.
+    /// The name that identifies the agent.
     pub name: String,
-    /// Time of the file, Unix seconds, shifted by the offset.
+    /// Timestamp of the report in Unix seconds, adjusted by the time zone offset.
     pub time: i64,
-    /// Offset of the agent's clock in hours.
+    /// Time zone offset of the agent's clock, in hours.
     pub offset_h: i8,
-    /// What a new agent is made from; its address, versions and interval are what an old one learns.
+    /// The template for a new agent. An existing agent in learning mode adopts its address, versions and
+    /// interval.
     pub agent: Agent,
-    /// Interval, if the file has a usable one.
+    /// The agent's interval in seconds, if the report has a valid one.
     pub interval_s: Option<u32>,
-    /// Name of the group, may be empty.
+    /// Name of the group. May be empty.
     pub group: String,
-    /// Password of the group, may be empty.
+    /// Password of the group. May be empty.
     pub group_password: String,
-    /// Name of the parent agent, may be empty.
+    /// Name of the parent agent. May be empty.
     pub parent: String,
-    /// Further addresses and custom fields, and what of the header could not be used.
+    /// Additional addresses, custom fields, and remarks about invalid header values.
     pub info: AgentInfo,
 }
 
-/// The whole number at the begin of a text: `2.0` is 2.
+/// Parses the integer at the start of a string: `2.0` is 2.
 fn whole(text: &str) -> Option<i64> {
     let text = text.trim();
     let digits = text.trim_start_matches(['+', '-']);
@@ -88,16 +90,17 @@ fn whole(text: &str) -> Option<i64> {
     Some(if text.starts_with('-') { -number } else { number })
 }
 
-/// Seconds between two files, as the file says.
+/// Returns the reporting interval that the report specifies, in seconds.
 pub(super) fn interval_in(report: &PackedReport) -> Option<u32> {
     let seconds = parse_number(report.attribute("interval")?.trim_end_matches([' ', 's']))?;
     Some(seconds as u32).filter(|seconds| *seconds > 0)
 }
 
-/// Reads the header. `received` = receive time in Unix seconds: the time of a file that names none.
+/// Parses a report's header. `received` is the receive time in Unix seconds, which is used if the report has
+/// no timestamp.
 pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Result<Facts, XmlError> {
     let text = |name: &str| report.attribute(name).unwrap_or_default().trim().to_owned();
-    // Whoever sees a blank at the end of a name takes it for the same name.
+    // Names that differ only in trailing whitespace look identical, so treat them as the same agent.
     let name = Some(report.agent_name()?.trim_end()).filter(|name| !name.is_empty());
     let name = name.ok_or(XmlError::NoAgentName)?.to_owned();
     let mut info = AgentInfo::default();
@@ -105,7 +108,7 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
         info.remarks.push(Remark { module: String::new(), about: about.to_owned(), text });
     };
     if let Some(why) = &report.mended {
-        remark("characters", format!("its files are not well-formed; the rest of them is used: {why}"));
+        remark("characters", format!("the agent's reports are not well-formed XML, so only their valid parts are used: {why}"));
     }
     let offset =
         report.attribute("timezone_offset").and_then(whole).and_then(|hours| i8::try_from(hours).ok());
@@ -117,7 +120,7 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
         Some(Err(why)) => {
             remark(
                 "time",
-                format!("the time in its files is not understood, that of receipt is used: {why}"),
+                format!("the timestamp in the agent's reports is invalid, so the receive time is used: {why}"),
             );
             (received, offset_h)
         }
@@ -126,7 +129,7 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
     let given = report.attribute("interval");
     let interval_s = interval_in(report);
     if let (Some(given), None) = (given, interval_s) {
-        let text = format!("its interval {given:?} is no number of seconds; {INTERVAL_S} s are assumed");
+        let text = format!("the agent's interval {given:?} is not a number of seconds; assuming {INTERVAL_S} s");
         remark("interval", text);
     }
     let mode = match report.attribute("agent_mode").map(str::trim) {
@@ -135,7 +138,7 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
         _ => AgentMode::Learning,
     };
     let alias = report.attribute("agent_alias").map_or(name.as_str(), str::trim).to_owned();
-    // A list of addresses: the first is the main one.
+    // The attribute may list several addresses. The first is the main address.
     let addresses = text("address");
     let mut addresses = addresses.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned);
     let address = addresses.next().unwrap_or_default();
@@ -160,7 +163,7 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
     Ok(Facts { name, time, offset_h, agent, interval_s, group, group_password, parent, info })
 }
 
-/// Operating system by its name in the file (first hit wins).
+/// Returns the operating system id for the name in a report. The first match wins.
 fn os_number(name: &str) -> u16 {
     const NAMES: &[(&str, u16)] = &[
         ("windows", 9),
@@ -183,7 +186,7 @@ fn os_number(name: &str) -> u16 {
     NAMES.iter().find(|(word, _)| name.contains(word)).map_or(10, |(_, number)| *number)
 }
 
-/// Limits of a range by their tags.
+/// The threshold tags, and the end of the range that each one sets.
 const LIMITS: [(&str, End); 4] = [
     ("min_warning", End::Lower),
     ("max_warning", End::Upper),
@@ -191,11 +194,11 @@ const LIMITS: [(&str, End); 4] = [
     ("max_critical", End::Upper),
 ];
 
-/// The module that a file describes, and what in its settings could not be used. `agent_interval_s` is what
-/// `module_interval` multiplies.
+/// Builds the module that a report describes, with remarks about its invalid settings. `module_interval` is a
+/// multiple of `agent_interval_s`.
 ///
 /// # Errors
-/// In words, when there can be no such module.
+/// If the module's type is unknown or its name is too long.
 pub(super) fn module_of(
     report: PackedModule<'_>,
     agent_interval_s: u32,
@@ -203,13 +206,13 @@ pub(super) fn module_of(
     let module_type = match report.module_type().trim() {
         "" => ModuleType::GENERIC_DATA,
         name => {
-            ModuleType::from_name(name).ok_or_else(|| format!("not created: there is no type {name:?}"))?
+            ModuleType::from_name(name).ok_or_else(|| format!("not created: unknown module type {name:?}"))?
         }
     };
     let name = report.name().trim();
     let length = name.chars().count();
     if length > LONGEST {
-        return Err(format!("not created: its name has {length} characters, {LONGEST} are possible"));
+        return Err(format!("not created: its name has {length} characters, but the maximum is {LONGEST}"));
     }
     let mut remarks = Vec::new();
     let text = |name: &str| report.tag(name).unwrap_or_default().trim().to_owned();
@@ -217,11 +220,11 @@ pub(super) fn module_of(
         None => 0.0,
         Some((_, Some(number))) => number,
         Some((typed, None)) => {
-            remarks.push(format!("{name} is not used: {typed:?} is no number"));
+            remarks.push(format!("{name} is ignored: {typed:?} is not a number"));
             0.0
         }
     };
-    // Saturates: a cast of a finite number never wraps.
+    // Out-of-range values saturate instead of wrapping.
     let count = |number: f64| number.clamp(0.0, f64::from(u32::MAX)) as u32;
     let flag = |name: &str| report.tag(name).is_some_and(|t| t.trim() == "1");
     let mut module = Module::with_defaults(elpis_monitor::AgentId(0), name, module_type);
@@ -244,7 +247,7 @@ pub(super) fn module_of(
     let limits = LIMITS.map(|(tag, end)| {
         let Some(typed) = report.tag(tag) else { return 0.0 };
         limit(typed, end, &module.unit).unwrap_or_else(|why| {
-            remarks.push(format!("{tag} is not used: {why}"));
+            remarks.push(format!("{tag} is ignored: {why}"));
             0.0
         })
     });
@@ -262,27 +265,30 @@ pub(super) fn module_of(
     Ok((module, remarks))
 }
 
-/// What the file says of a module and nothing else takes: its group, its tags, whatever a plugin adds.
+/// Formats the module tags that have no other use, such as its group, its labels and anything that a plugin
+/// adds.
 fn extended_info(report: PackedModule<'_>) -> String {
     let rest = report.tags().filter(|(name, text)| !text.trim().is_empty() && !TAKEN.contains(name));
     let lines: Vec<String> = rest.map(|(name, text)| format!("{name}: {}", text.trim())).collect();
     truncated(&lines.join("\n")).to_owned()
 }
 
-/// As much of a descriptive text as the database stores. A module's settings are copied for each of its values.
+/// Truncates a descriptive text to the length that the database stores. This also bounds the cost of copying
+/// a module's settings for each value.
 fn truncated(text: &str) -> &str {
     text.char_indices().nth(MAX_TEXT_CHARS).map_or(text, |(end, _)| &text[..end])
 }
 
-/// `module_interval` is a multiple of the agent's interval; 0 = the agent's.
+/// Returns the module's interval in seconds, or 0 to use the agent's. `module_interval` is a multiple of the
+/// agent's interval.
 fn interval_of(report: PackedModule<'_>, agent_interval_s: u32) -> u32 {
     let factor =
         report.tag("module_interval").and_then(whole).and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
     if factor <= 1 { 0 } else { agent_interval_s.saturating_mul(factor) }
 }
 
-/// What a file changes of a module that stands: description and interval, unless an operator set them, what nothing else
-/// takes, and limits that version 0.1.0 could not read.
+/// Returns the updated module if the report changes it. A report can update the description and interval
+/// (unless an operator overrode them), the extended info, and thresholds that version 0.1.0 could not parse.
 pub(super) fn renewed(
     report: PackedModule<'_>,
     stands: &Module,
@@ -323,17 +329,17 @@ pub(super) fn renewed(
     (module != *stands).then_some((module, seen))
 }
 
-/// A value of a file.
+/// A value from a report.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Value {
-    /// As the rules take it.
+    /// The value in the form that is evaluated.
     pub(super) reading: Reading,
-    /// It has the file's time, not one of its own.
+    /// Whether the value has no timestamp of its own and uses the report's.
     pub(super) of_file: bool,
 }
 
-/// Values of a module in the order written, and what of them could not be used. A value whose own time is not understood
-/// is left out of a list; a single one has the time of the file.
+/// Returns a module's values in document order, and remarks about invalid timestamps. A list entry with an
+/// invalid timestamp is skipped, whereas a single value falls back to the report's timestamp.
 pub(super) fn readings(
     module: PackedModule<'_>,
     facts: &Facts,
@@ -343,7 +349,7 @@ pub(super) fn readings(
     selected_readings(module, facts, zone, received, |_| true)
 }
 
-/// [`readings`] for the values whose index in the module is selected.
+/// Like [`parse_values`], but only for the values whose index in the module is selected.
 pub(super) fn selected_readings(
     module: PackedModule<'_>,
     facts: &Facts,
@@ -359,11 +365,11 @@ pub(super) fn selected_readings(
         let time = match own {
             Some(Ok(time)) => Some(time),
             Some(Err(why)) if module.tag("timestamp").is_some() => {
-                remarks.push(format!("its value has the time of the file: {why}"));
+                remarks.push(format!("the report's timestamp is used for this value: {why}"));
                 None
             }
             Some(Err(why)) => {
-                remarks.push(format!("value refused: {why}"));
+                remarks.push(format!("value rejected: {why}"));
                 continue;
             }
             None => None,
@@ -452,17 +458,17 @@ mod tests {
         let next = module("<description>two</description><module_interval>3</module_interval>");
         let (_, seen) = renewed(next, &stands, &none, 60).unwrap();
         assert_eq!((seen.description.as_deref(), seen.interval_s), (Some("two"), Some(180)));
-        // What an operator set stays.
+        // Operator overrides are preserved.
         let mut own = AgentOwn::default();
         own.keep(stands.id, "description");
         own.keep(stands.id, "interval");
         assert_eq!(renewed(next, &stands, &own, 60), None);
-        // Version 0.1.0 stored 0 for these.
+        // Version 0.1.0 stored 0 for thresholds that it could not parse.
         let (bare, _) = module_of(module(""), 60).unwrap();
         let typed = module("<min_critical>90%</min_critical>");
         let (read, seen) = renewed(typed, &bare, &none, 60).unwrap();
         assert_eq!((read.critical.min, seen.limits), (90.0, [None, None, Some(90.0), None]));
-        // An operator has turned the limit off.
+        // An operator has disabled the threshold.
         own.keep(bare.id, "critical");
         assert_eq!(renewed(typed, &bare, &own, 60), None);
     }

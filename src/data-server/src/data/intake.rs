@@ -1,4 +1,4 @@
-//! Shares with other nodes, through the database, which reports crashed a data server and which agents exceed a limit.
+//! Shares report crashes and limit hits with the other nodes through the database.
 
 use super::crashes::Crashes;
 use crate::base::Base;
@@ -9,14 +9,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// Agents with a hit in one interval. Others are recorded with their next report.
+/// Maximum number of agents with a pending limit hit per sync interval. Further agents are recorded with
+/// their next report.
 const MAX_PENDING_HITS: usize = 1_000;
 
-/// Outlives sessions.
+/// Crash records and limit hits. They outlive sessions.
 #[derive(Debug)]
 pub(super) struct Intake {
     pub(super) crashes: Arc<Crashes>,
-    /// Not in the database yet.
+    /// Limit hits that are not in the database yet.
     hits: Mutex<HashMap<AgentId, LimitHit>>,
 }
 
@@ -32,7 +33,8 @@ impl Intake {
         }
     }
 
-    /// Exchanges with the database once. What cannot be written stays pending.
+    /// Writes the pending records and reads the crashes of all nodes. Records that cannot be written stay
+    /// pending.
     pub(super) async fn sync(&self, base: &Base, writer: &Writer) {
         let now = base.link.cluster_now_ms().div_euclid(1000);
         let crashes = self.crashes.pending();
@@ -44,14 +46,14 @@ impl Intake {
                     let mut pending = self.hits.lock().unwrap_or_else(PoisonError::into_inner);
                     pending.retain(|_, hit| !hits.contains(hit));
                 }
-                // The writer of batches reports a database that fails.
-                Err(error) => tracing::debug!(%error, "crashes and limit hits are recorded later"),
+                // Debug level is enough, because the batch writer reports database failures.
+                Err(error) => tracing::debug!(%error, "cannot record crashes and limit hits; will retry"),
             }
         }
         match base.store.report_crashes(now).await.map(|stored| self.crashes.update(&stored)) {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot save the list of crashes"),
-            Err(error) => tracing::debug!(%error, "crashes on other nodes are read later"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot save the crash records"),
+            Err(error) => tracing::debug!(%error, "cannot read the crash records of other nodes; will retry"),
         }
     }
 

@@ -1,23 +1,23 @@
-//! Which reports count already: recorded ones, and those of batches that are not written yet. Pure.
+//! Detects duplicate reports, among both committed reports and those in uncommitted batches. No I/O.
 
 use super::parsed::Key;
 use std::collections::HashMap;
 
-/// Times are those of receipt, Unix seconds.
+/// The keys of processed reports, each with its receive time in Unix seconds.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    /// What the database answered for the reports that wait.
+    /// The result of the last database lookup for the queued reports.
     recorded: HashMap<[u8; 32], i64>,
-    /// Reports taken in since the last question.
+    /// Keys that were added to a batch and are not yet covered by a lookup.
     pending: HashMap<[u8; 32], i64>,
-    /// Of these, what is committed: the next question answers for them.
+    /// Pending keys that have been committed, so the next lookup will cover them.
     stood: Vec<([u8; 32], Option<i64>)>,
-    /// The same of the question that is under way.
+    /// Pending keys that the lookup in progress covers.
     answered: Vec<([u8; 32], Option<i64>)>,
 }
 
 impl Known {
-    /// The database is about to be asked: what stands by now is in its answer.
+    /// Marks the start of a database lookup, whose result will include everything committed so far.
     pub(super) fn ask(&mut self) {
         self.answered = std::mem::take(&mut self.stood);
     }
@@ -31,20 +31,20 @@ impl Known {
         }
     }
 
-    /// It counts already. Within `retry_s` the same content again is a retry, later the next report of an agent whose
-    /// values stand still.
+    /// Returns whether the report has already been processed. Identical content counts as a retry within
+    /// `retry_s`. After that, it is the next report of an agent whose values have not changed.
     pub(super) fn holds(&self, key: &Key, received: i64, retry_s: i64) -> bool {
         let at = |key: &[u8; 32]| self.recorded.get(key).copied().max(self.pending.get(key).copied());
         let again = |same: &[u8; 32]| at(same).is_some_and(|at| (received - at).abs() <= retry_s);
         at(&key.own).is_some() || key.content.as_ref().is_some_and(again)
     }
 
-    /// It is in the open batch.
+    /// Records that a report was added to the open batch.
     pub(super) fn begin(&mut self, key: &Key, received: i64) {
         self.pending.extend(key.all().map(|key| (key, received)));
     }
 
-    /// A batch stands.
+    /// Records that a batch was committed.
     pub(super) fn stands(&mut self, reports: &[[u8; 32]], repeats: &[([u8; 32], i64)]) {
         self.stood.extend(reports.iter().map(|key| (*key, None)));
         self.stood.extend(repeats.iter().map(|(key, at)| (*key, Some(*at))));
@@ -64,7 +64,7 @@ mod tests {
         assert!(known.holds(&key, 100, 30));
         let again = Key { own: [3; 32], content: Some([2; 32]) };
         assert!(known.holds(&again, 130, 30) && !known.holds(&again, 131, 30));
-        // Asked before it stood: the answer cannot know it.
+        // The lookup starts before the commit, so its result cannot include the report.
         known.ask();
         known.stands(&[[1; 32]], &[([2; 32], 100)]);
         known.answer(HashMap::new());

@@ -1,4 +1,5 @@
-//! Agents and modules that reports bring. They are made beside the loop, many at once, and only their own reports wait.
+//! Creates the new agents and modules that reports introduce. They are created in batches in a background
+//! task, and only the reports of the affected agents wait.
 
 use super::agents::{described, missing};
 use super::facts::Facts;
@@ -10,43 +11,46 @@ use elpis_monitor::{AgentId, Module};
 use elpis_store::{CommitError, Made, StoreError};
 use std::collections::{HashSet, VecDeque};
 
-/// Agents, and modules, that are made at once. The first agent may have more.
+/// Maximum number of agents and of modules created in one batch. The first agent may exceed the module limit.
 const AGENTS: usize = 256;
 const MODULES: usize = 2_000;
-/// Reports that wait, and their bytes; with more, no files are read until what they need is made.
+/// Maximum number and size of waiting reports. At either limit, no more reports are read until the creation
+/// has finished.
 const REPORTS: usize = 1_000;
 const BYTES: usize = 8 << 20;
 
-/// What a report needs before its values can be taken.
+/// The agent or modules that must be created before a report's values can be processed.
 #[derive(Debug)]
 pub(super) struct Lack {
-    /// Its key.
+    /// The report's key.
     pub(super) report: [u8; 32],
-    /// Its agent; `None` = that is lacking, too.
+    /// The existing agent, or `None` if the agent must be created too.
     pub(super) stands: Option<AgentId>,
     pub(super) facts: Facts,
     pub(super) modules: Vec<Module>,
 }
 
-/// What became of it: report, agent that stood, what stands now.
+/// The result of a request: the report's key, the agent that already existed, and the created agent or
+/// modules.
 pub(super) type Outcome = ([u8; 32], Option<AgentId>, Result<Made, StoreError>);
 
-/// Reports of which something cannot be made, and why.
+/// The keys of reports whose agent or modules could not be created, with the error.
 type Refused = Vec<([u8; 32], StoreError)>;
 
-/// What is lacking, and who waits for it.
+/// Pending creation requests and the reports that are waiting for them.
 #[derive(Debug, Default)]
 pub(super) struct Lacking {
     next: Vec<Lack>,
-    /// Modules of `next`.
+    /// Number of modules in `queued`.
     modules: usize,
     is_making: bool,
-    /// In their order.
+    /// The waiting reports, in order of arrival.
     reports: VecDeque<Parsed>,
     bytes: usize,
-    /// Agents of these reports.
+    /// Names of the agents that have waiting reports.
     agents: HashSet<String>,
-    /// The last ones are made: the reports may go on, but for those that the database refused something of.
+    /// Set when a creation batch has finished. The waiting reports may then proceed, except for the listed
+    /// failures.
     made: Option<Refused>,
 }
 
@@ -55,12 +59,12 @@ impl Lacking {
         self.reports.len()
     }
 
-    /// No more files are to be read.
+    /// Returns whether the lane must stop reading reports.
     pub(super) fn is_full(&self) -> bool {
         self.reports.len() >= REPORTS || self.bytes >= BYTES
     }
 
-    /// An earlier report of its agent waits: it comes after that.
+    /// Returns whether an earlier report of the same agent is waiting, so that this one must queue behind it.
     pub(super) fn is_behind(&self, report: &Parsed) -> bool {
         !self.agents.is_empty() && report.agent().is_some_and(|agent| self.agents.contains(agent))
     }
@@ -71,7 +75,8 @@ impl Lacking {
         self.reports.push_back(report);
     }
 
-    /// It is made with the others, or asked for again after them.
+    /// Adds a request to the next batch if possible. Otherwise the request is dropped, and its report repeats
+    /// it after the current batch.
     pub(super) fn add(&mut self, lack: Lack) {
         let has_room = self.next.len() < AGENTS && self.modules + lack.modules.len() <= MODULES;
         if !self.is_making && self.made.is_none() && (self.next.is_empty() || has_room) {
@@ -80,7 +85,8 @@ impl Lacking {
         }
     }
 
-    /// What is to be made now. `is_last`: no other report is there that may add to it.
+    /// Starts a batch and returns its requests, if one is due. `is_last` means that no queued report could
+    /// add to the batch.
     fn begin(&mut self, is_last: bool) -> Option<Vec<Lack>> {
         let is_due = is_last || self.next.len() >= AGENTS || self.modules >= MODULES;
         if self.next.is_empty() || !is_due {
@@ -94,7 +100,7 @@ impl Lacking {
         (self.is_making, self.made) = (false, Some(refused));
     }
 
-    /// Reports that may go on, and what cannot be made of them.
+    /// Returns the waiting reports and the failures, once the batch has finished.
     fn back(&mut self) -> Option<(VecDeque<Parsed>, Refused)> {
         let refused = self.made.take()?;
         self.agents.clear();
@@ -104,7 +110,7 @@ impl Lacking {
 }
 
 impl Lane {
-    /// What has to be made before this report.
+    /// Returns a request for the agent or modules that this report needs, if any are missing.
     pub(super) fn lack(&self, facts: &Facts, report: &PackedReport, key: [u8; 32]) -> Option<Lack> {
         let stands = self.names.get(&facts.name).copied();
         let (mut modules, existing) = match stands {
@@ -119,32 +125,34 @@ impl Lane {
         is_any.then(|| Lack { report: key, stands, facts: facts.clone(), modules })
     }
 
-    /// Has made what the reports lack, if it is time.
+    /// Starts creating the missing agents and modules if a batch is due.
     pub(super) fn make_lacking(&mut self) {
         if let Some(lacking) = self.lacking.begin(self.reports.waiting.is_empty()) {
             self.ask_lacking(lacking);
         }
     }
 
-    /// Takes in what was made; its reports go on as soon as no question is open.
+    /// Caches the created agents and modules. Their reports resume as soon as no lookup is in progress.
     pub(super) fn take_made(&mut self, made: Result<Vec<Outcome>, CommitError>) -> Result<(), Stop> {
         let made = made.map_err(|error| {
-            tracing::warn!(%error, "agents could not be written");
+            tracing::warn!(%error, "cannot create agents");
             Stop::Again
         })?;
         let mut refused = Vec::new();
         for (report, agent, made) in made {
             match made {
-                // Its shard was given away meanwhile.
+                // The agent's shard was released in the meantime.
                 Ok(Made::Agent(made)) if !self.shards.is_held(made.agent.shard().number()) => {}
                 Ok(Made::Agent(made)) => self.take_agent(*made),
                 Ok(Made::Modules(agent, made)) => {
-                    // A check's state is the database's to tell: its change has not been read yet.
+                    // A check already has that name, but its change has not been read yet. Its state must be
+                    // loaded from the database.
                     if self.roster.add_modules(agent, made) {
                         self.reader.agents(vec![agent]);
                     }
                 }
-                // Deleted, and its change has not been read yet: the file makes it anew.
+                // The agent was deleted, but the change has not been read yet. The report will create it
+                // again.
                 Err(error) if error.is_absence() => agent.into_iter().for_each(|id| self.forget_agent(id)),
                 Err(error) => refused.push((report, error)),
             }
@@ -153,7 +161,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Reports whose agents and modules stand now come before those that wait.
+    /// Moves the reports whose agents and modules now exist to the front of the queue.
     pub(super) fn take_back(&mut self) {
         if self.reports.is_first_pinned() {
             return;
@@ -161,7 +169,7 @@ impl Lane {
         let Some((reports, refused)) = self.lacking.back() else { return };
         for report in reports.into_iter().rev() {
             match refused.iter().find(|(key, _)| *key == report.key.own) {
-                // It came twice, and was set aside just now.
+                // The report is a duplicate of one that has just been rejected.
                 Some(_) if self.known.holds(&report.key, report.received_ms.div_euclid(1000), 0) => {
                     self.answer(report.whence);
                 }
@@ -174,7 +182,7 @@ impl Lane {
                 None => self.reports.waiting.push_front(report),
             }
         }
-        // Some may have been recorded since they were asked for.
+        // Repeat the duplicate lookup, because some reports may have been committed since the last one.
         self.reports.asked = 0;
     }
 }

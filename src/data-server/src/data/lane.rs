@@ -1,5 +1,6 @@
-//! The judge of some shards: one sequence that takes readings in, keeps the states, and has one batch written while the
-//! next is open. Nothing in its loop waits for the database or the disk.
+//! A lane: the event loop for a subset of the shards. It evaluates readings, holds the module states, and
+//! builds the next batch while the previous one is being written. The loop never waits for the database or
+//! the disk.
 
 use super::alerts::Alerts;
 use super::ask::Answer;
@@ -32,10 +33,10 @@ use tokio_util::sync::CancellationToken;
 
 const TICK: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(250);
-/// How long sources may take to finish shards that leave.
+/// Maximum time for sources to drain shards that are being released.
 const ABANDON: Duration = Duration::from_millis(500);
 
-/// What a lane is made of.
+/// The parameters of a new lane.
 pub(super) struct Start {
     pub(super) base: Arc<Base>,
     pub(super) spool: Spool,
@@ -53,29 +54,31 @@ pub(super) struct Start {
     pub(super) lanes: u16,
 }
 
-/// Why a lane cannot go on.
+/// The reason why a lane cannot continue.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stop {
-    /// The session is over, or what is in memory is stale.
+    /// The session has ended or the in-memory state is stale, so a new session is needed.
     Again,
 }
 
-/// Whom a batch answers once it stands.
+/// Acknowledgements to send once a batch is committed.
 #[derive(Debug, Default)]
 pub(super) struct Ticket {
     pub(super) finish: Vec<Finish>,
     receipts: Vec<Receipt>,
-    /// Revision of the map whose shards were all loaded.
+    /// The latest map revision whose shards were all loaded.
     revision: u64,
     stored: bool,
 }
 
-/// Shards on their way out: sources finish, then what there is is written, then they are given away.
+/// Shards that are being released: the sources finish their checks, pending data is committed, and then the
+/// release is acknowledged.
 #[derive(Debug)]
 struct Drain {
     shards: Vec<u16>,
     abandon_at: Instant,
-    /// So many batches have to stand; `None` = sources still deliver.
+    /// The number of batches that must be committed before the release, or `None` while sources are still
+    /// delivering.
     batches: Option<u64>,
 }
 
@@ -86,23 +89,23 @@ pub(super) struct Lane {
     pub(super) settings: Settings,
     pub(super) offset_s: i64,
     start: Rest,
-    // What is held.
+    // Shards and cached agents.
     map: Arc<Map>,
     revision: u64,
     pub(super) shards: Shards,
     pub(super) roster: Roster,
     pub(super) names: HashMap<String, AgentId>,
-    /// Agents whose parent is not there, and when it was looked for (server clock).
+    /// Agents whose parent was not found, with the time of the last lookup (cluster time, Unix seconds).
     pub(super) orphans: HashMap<AgentId, i64>,
-    /// Agents that changed while their shard was being read.
+    /// Agents that changed while their shard was being loaded.
     changed: BTreeMap<u16, BTreeSet<AgentId>>,
     drains: Vec<Drain>,
     rounds: Rounds,
     next_tick: Instant,
-    // What comes in.
+    // Input.
     pub(super) spool: Spool,
     pub(super) spooled: Spooled,
-    /// The scanner has not heard yet of shards that came.
+    /// Whether shards were loaded that the scanner does not know about yet.
     shards_came: bool,
     pub(super) reports: Reports,
     pub(super) known: Known,
@@ -113,13 +116,13 @@ pub(super) struct Lane {
     from_sources: mpsc::Receiver<FromSource>,
     pub(super) attendants: Attendants,
     pub(super) delivery: Option<Delivery>,
-    // Reads beside the loop.
+    // Background reads.
     pub(super) reader: Reader,
     reads: mpsc::Receiver<Read>,
     pub(super) answers_in: mpsc::Sender<Answer>,
     answers: mpsc::Receiver<Answer>,
     pub(super) is_asking: bool,
-    // What goes out.
+    // Output.
     pub(super) open: Open,
     queue: mpsc::Sender<Job>,
     written: mpsc::Receiver<(Job, Wrote)>,
@@ -128,7 +131,7 @@ pub(super) struct Lane {
     last_sealed: Instant,
 }
 
-/// The rest of [`Start`].
+/// The remaining fields of [`LaneParams`].
 struct Rest {
     stopping: CancellationToken,
     flushes: Arc<AtomicU64>,
@@ -201,7 +204,7 @@ impl Lane {
         }
     }
 
-    /// Follows the operators' changes after this number.
+    /// Starts polling for operator changes after sequence number `seq`.
     pub(super) fn follow(&self, seq: u64) {
         self.reader.follow(seq, self.alerts.revision());
     }
@@ -258,7 +261,7 @@ impl Lane {
         self.start.stopping.is_cancelled()
     }
 
-    /// How a batch ended.
+    /// Handles the result of writing a batch.
     fn take_written(&mut self, job: Job, wrote: Wrote) -> Result<(), Stop> {
         let Job { sealed, ticket } = job;
         let own = sealed.batch.flush.iter().flat_map(|flush| &flush.executions);
@@ -292,7 +295,7 @@ impl Lane {
         self.sealed == self.done && self.open.is_empty()
     }
 
-    /// Batches with everything that was taken in until now.
+    /// Returns the number of batches that cover all input processed so far.
     pub(super) fn batches_so_far(&self) -> u64 {
         self.sealed + u64::from(!self.open.is_empty())
     }
@@ -312,7 +315,7 @@ impl Lane {
         if self.has_alerts_to_evaluate() {
             until = now;
         }
-        // What could go on without a message does so at once.
+        // Do not sleep if queued work can proceed without an external event.
         let waits = self.delivery.is_some() || !self.reports.waiting.is_empty();
         if waits && self.open.is_empty() && !self.is_asking {
             until = now;
@@ -330,7 +333,7 @@ impl Lane {
             && !self.is_stopping()
     }
 
-    /// The files that are being read come into the open batch, too.
+    /// Returns whether the open batch should wait for the reports that are being read.
     fn is_growing(&self) -> bool {
         self.open.is_light() && self.spooled.has_more && self.may_read()
     }
@@ -341,7 +344,7 @@ impl Lane {
         }
     }
 
-    /// Hands the open batch to the writer when that is free and the batch is due.
+    /// Passes the open batch to the writer if the writer is idle and the batch is due.
     fn hand_over(&mut self) {
         if self.sealed != self.done || self.open.is_empty() || self.is_growing() {
             return;
@@ -362,7 +365,8 @@ impl Lane {
         permit.send(Job { sealed, ticket: Ticket { finish, receipts, revision: self.revision, stored } });
     }
 
-    /// Brings shards in line with the map. A shard that was lost makes all void: nothing in memory may be written any more.
+    /// Loads, drains and releases shards to match the map. Losing a shard without a handover invalidates all
+    /// in-memory state, none of which may be written any more.
     fn obey(&mut self) -> Result<(), Stop> {
         let (number, lanes) = (self.start.number, self.start.lanes);
         let mine = |shards: Vec<(u16, u64)>| -> Vec<(u16, u64)> {
@@ -383,7 +387,7 @@ impl Lane {
             self.drains.push(Drain { shards: orders.drain, abandon_at, batches: None });
         }
         if !orders.load.is_empty() {
-            tracing::info!(shards = orders.load.len(), revision = self.map.revision, "taking shards over");
+            tracing::info!(shards = orders.load.len(), revision = self.map.revision, "taking over shards");
             self.reader.shards(self.map.clone(), orders.load);
         }
         self.note_revision();
@@ -396,7 +400,7 @@ impl Lane {
         }
     }
 
-    /// Results of this shard still count.
+    /// Returns whether check results for this shard are still accepted.
     pub(super) fn takes(&self, shard: u16) -> bool {
         let drains =
             || self.drains.iter().any(|drain| drain.batches.is_none() && drain.shards.contains(&shard));
@@ -415,7 +419,7 @@ impl Lane {
                 drain.batches = Some(so_far);
             }
         }
-        // The scanner must be here: it has to forget them before they may come back.
+        // Wait until the scanner is idle: it must drop these shards before they can be assigned here again.
         let Some(scanner) = self.spooled.scanner() else { return Ok(()) };
         for drain in &mut self.drains {
             if drain.batches.is_some_and(|batches| self.done >= batches) {
@@ -437,7 +441,7 @@ impl Lane {
         }
         let acks: Vec<(u16, u64)> = given.iter().filter_map(|shard| self.shards.drained(*shard)).collect();
         if !acks.is_empty() {
-            tracing::info!(shards = acks.len(), "shards given away");
+            tracing::info!(shards = acks.len(), "shards released");
             self.base.link.released(&acks);
         }
         self.obey()
@@ -445,7 +449,7 @@ impl Lane {
 
     fn tick(&mut self) {
         let now = Instant::now();
-        // Shards whose state is there are looked at as soon as the scanner is back.
+        // Add newly loaded shards to the scanner as soon as it is idle.
         if let (true, Some(scanner)) = (self.shards_came, self.spooled.scanner()) {
             self.shards_came = false;
             for (shard, epoch) in self.shards.held() {
@@ -468,7 +472,8 @@ impl Lane {
         });
         let has_lease = self.base.link.gate().session_if_valid() == Some(self.writer.session);
         if !has_lease || !self.open.has_room() || self.base.health.is_away() {
-            // What came meanwhile may wait in the spool, or at its source.
+            // Pause unknown detection, because recent data may still be waiting in the spool or at its
+            // source.
             self.rounds.blind(now_s);
         } else if !self.is_stopping() {
             self.detect_unknown(now_s);
@@ -478,7 +483,7 @@ impl Lane {
     fn detect_unknown(&mut self, now: i64) {
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         let (shards, attendants, pack) = (&self.shards, &self.attendants, &mut self.open.pack);
-        // A check that nobody runs, or that is being run, says nothing by its silence.
+        // Missing data means nothing for a check that no source runs, or that is currently running.
         let since = |shard, module: &Module| match module.is_check() {
             true => attendants.since(shard).filter(|_| !attendants.is_under_way(module.id)),
             false => Some(0),
@@ -553,7 +558,7 @@ impl Lane {
         self.roster.remove(agent);
     }
 
-    /// An agent as it is now; whoever runs its checks is told.
+    /// Caches the current version of an agent and sends its checks to the subscribed sources.
     pub(super) fn take_agent(&mut self, loaded: LoadedAgent) {
         let id = loaded.agent.id;
         let had_checks = self.roster.get(id).is_some_and(|held| !checks_of(held).checks.is_empty());
@@ -567,7 +572,7 @@ impl Lane {
 
     fn put_agent(&mut self, loaded: LoadedAgent) {
         let (id, now_ms) = (loaded.agent.id, self.base.link.cluster_now_ms());
-        // The database takes names for the same that differ in blanks at the end.
+        // The database treats names that differ only in trailing spaces as equal.
         self.names.insert(loaded.agent.name.trim_end().to_owned(), id);
         let now = now_ms.div_euclid(1000);
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };

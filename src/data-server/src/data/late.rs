@@ -1,4 +1,5 @@
-//! Late samples: the stored curve that they join is read once, and held while they come.
+//! Merges late samples into a module's stored time series, which is read once and cached while late samples
+//! keep arriving.
 
 use super::agents::Resolved;
 use super::lane::Lane;
@@ -11,8 +12,8 @@ use elpis_store::StoredRows;
 use std::collections::{HashMap, HashSet};
 
 impl Lane {
-    /// Modules with numbers, and with text, whose stored curve this report's late samples join and which is not held yet;
-    /// with the time since when it is needed.
+    /// Returns the modules whose stored series this report's late samples need but the cache lacks, each with
+    /// the required start time. Numeric modules are in the first list and text modules in the second.
     pub(super) fn curves_wanted(&self, resolved: &Resolved) -> [Vec<(ModuleId, i64)>; 2] {
         let mut wanted: [Vec<(ModuleId, i64)>; 2] = Default::default();
         let Some(held) = self.roster.get(resolved.agent) else { return wanted };
@@ -24,9 +25,10 @@ impl Lane {
             if !is_late || reaches || !held.settings.history_data || self.settings.lifo {
                 continue;
             }
-            // What else waited in the same buffer is not older than the silence.
+            // Load from the start of the data gap: the agent's other buffered samples cannot be older than
+            // that.
             let begin = held.fed.silence.as_ref().map_or(reading.time, |silence| silence.before.time);
-            // Values are sorted by time, so the first one of a module reaches back furthest.
+            // Values are sorted by time, so a module's first value is its oldest.
             if listed.insert(*module) {
                 wanted[usize::from(held.settings.is_text())].push((*module, begin.min(reading.time)));
             }
@@ -34,7 +36,7 @@ impl Lane {
         wanted
     }
 
-    /// Holds curves as they are stored.
+    /// Caches the series that were loaded from the database.
     pub(super) fn take_curves(
         &mut self,
         agent: AgentId,
@@ -55,7 +57,7 @@ impl Lane {
     }
 }
 
-/// Puts a late sample into its module's curve; gives back why it is refused.
+/// Merges a late sample into its module's series. Returns the reason if the sample is rejected.
 pub(super) fn join(
     agent: &Agent,
     held: &mut Held,
@@ -66,7 +68,7 @@ pub(super) fn join(
     let module = held.module();
     let Some(late) = held.fed.curve.as_mut() else {
         return Some(
-            "it is older than the newest one, and the curve that it belongs to could not be read".to_owned(),
+            "it is older than the latest value, and the stored history for its time could not be read".to_owned(),
         );
     };
     late.joined = ctx.now;
@@ -83,7 +85,7 @@ pub(super) fn join(
     None
 }
 
-/// Notes a silence that ends, for what may come late, and keeps a curve that is held up to date.
+/// Records the end of a data gap, which late samples may fill later, and keeps a cached series up to date.
 pub(super) fn follow(agent: &Agent, held: &mut Held, outcome: &Outcome, now: i64) {
     let (before, after) = (Taken::newest(&held.state), Taken::newest(&outcome.state));
     let interval_s = i64::from(interval_of(agent, &held.settings));

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How many more modules reports may create for an agent that has `existing` ones.
+/// Returns how many more modules reports may create for an agent that has `existing` modules.
 pub(super) fn modules_allowed(settings: &Settings, facts: &Facts, existing: usize) -> usize {
     match settings.max_modules_per_agent {
         0 => usize::MAX,
@@ -20,13 +20,14 @@ pub(super) fn modules_allowed(settings: &Settings, facts: &Facts, existing: usiz
     }
 }
 
-/// A hit that lasts until the agent has missed two reports that would renew it.
+/// Builds a limit hit that expires once two reporting intervals pass without a report that renews it.
 pub(super) fn hit(kind: LimitKind, limit: u32, agent: &Agent, now: i64) -> LimitHit {
     let lasts_s = (2 * i64::from(agent.interval_s)).clamp(60, 2 * 86_400) + 10;
     LimitHit { kind, agent: agent.id, agent_name: agent.name.clone(), limit, until: now + lasts_s }
 }
 
-/// Splits what is to be created into what the hourly limit on new agents allows, and the rejected rest with the reason.
+/// Splits the requests into those that the hourly limit on new agents allows and those that it rejects, with
+/// the reason.
 pub(super) async fn admit_agents(
     (base, writer, intake): (&Base, &Writer, &Intake),
     mut lacking: Vec<Lack>,

@@ -1,4 +1,4 @@
-//! The batch that is open: what it writes, and whom it answers once it stands.
+//! The batch being built: its writes, and the acknowledgements to send once it is committed.
 
 use super::sources::Receipt;
 use crate::pack::Pack;
@@ -6,15 +6,17 @@ use elpis_tentacle::spool::{Entry, EntryId, Spool};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Values of files that are read at once, if so many wait: they share one question for their keys, and one commit.
+/// Number of values read from the spool at once, if that many are waiting. They share one duplicate lookup
+/// and one commit.
 const READ: usize = 4000;
-/// Values that make a batch.
+/// Number of values in a regular batch.
 pub(super) const BATCH: usize = 1000;
-/// A batch that writes less waits for more files, if they are there already: most values of an agent do not change.
+/// A batch with fewer writes than this waits for more reports, if any are already spooled. Such batches are
+/// common, because most of an agent's values do not change.
 const LIGHT: usize = 400;
-/// Values of a batch that writes little, and of one that waits for the writer.
+/// Maximum number of values in a batch that has few writes or is waiting for the writer.
 const BATCH_MAX: usize = 2 * READ;
-/// Results of checks alone begin a transaction this often at most.
+/// Minimum interval between transactions that contain only check results.
 const GATHER: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
@@ -22,9 +24,9 @@ pub(super) struct Open {
     pub(super) pack: Pack,
     pub(super) finish: Vec<Finish>,
     pub(super) receipts: Vec<Receipt>,
-    /// It holds something that the database may refuse: nothing else may come in.
+    /// Whether the batch holds a suspected poison item, in which case nothing else may be added.
     pub(super) is_alone: bool,
-    /// Something waits until it stands.
+    /// Whether other work is waiting for this batch to be committed.
     pub(super) hurries: bool,
 }
 
@@ -33,40 +35,42 @@ impl Open {
         self.pack.is_empty() && self.finish.is_empty() && self.receipts.is_empty()
     }
 
-    /// Enough for one transaction.
+    /// Returns whether the batch is large enough for one transaction.
     pub(super) fn is_full(&self) -> bool {
         let heavy = self.pack.writes() >= LIGHT && self.pack.values() >= BATCH;
         heavy || !self.has_room() || self.finish.len() >= BATCH
     }
 
-    /// Values of files to read next. They leave room for results: while there is none, nobody is taken for silent.
+    /// Returns how many values to read from the spool next. This leaves room for check results, because
+    /// unknown detection pauses while the batch has no room.
     pub(super) fn to_read(&self) -> usize {
         READ.saturating_sub(self.pack.values()).max(BATCH)
     }
 
-    /// Results may still come in while the writer is busy.
+    /// Returns whether more results may be added while the writer is busy.
     pub(super) fn has_room(&self) -> bool {
         let alerts = self.pack.alerts.messages.len() + self.pack.alerts.watches.len();
         self.pack.values().max(alerts) < BATCH_MAX && !self.is_alone
     }
 
-    /// It writes little, and more files may join it.
+    /// Returns whether the batch has few writes and may wait for more reports.
     pub(super) fn is_light(&self) -> bool {
         self.pack.writes() < LIGHT && self.has_room() && self.finish.len() < BATCH && !self.hurries
     }
 
-    /// When it may go; the last one went at `last`. Files go as soon as the writer is free.
+    /// Returns when the batch may be submitted, given that the previous one was submitted at `last`. A batch
+    /// with spooled reports is due as soon as the writer is idle.
     pub(super) fn due_at(&self, last: Instant) -> Instant {
         let at_once = self.hurries || self.is_alone || !self.finish.is_empty() || self.pack.values() >= BATCH;
         if at_once { last } else { last + GATHER }
     }
 }
 
-/// What happens to a file once its batch stands.
+/// The action to take on a spool entry once its batch is committed.
 #[derive(Clone, Debug)]
 pub(super) enum Finish {
     Done(Entry),
-    /// A copy goes to `bad/` first, with this reason as JSON.
+    /// The report was rejected. It is first copied to `bad/`, with this JSON reason.
     Bad(Entry, String),
 }
 
@@ -76,12 +80,13 @@ impl Finish {
         (entry.shard, entry.id)
     }
 
-    /// Blocks on the disk. A file that stays is known, and skipped next time.
+    /// Marks the entries as done in the spool, blocking on disk I/O. An entry that remains after an error is
+    /// skipped as a duplicate next time.
     pub(super) fn apply_all(finish: Vec<Finish>, spool: &Spool) {
         let done: Vec<Entry> =
             finish.into_iter().map(|(Finish::Done(entry) | Finish::Bad(entry, _))| entry).collect();
         if let Err(error) = spool.done_all(&done) {
-            tracing::warn!(%error, "processed files stay in the spool for a while");
+            tracing::warn!(%error, "cannot remove processed reports from the spool; they will be removed later");
         }
     }
 }

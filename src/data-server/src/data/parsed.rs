@@ -1,4 +1,4 @@
-//! Reports on their way in: where each came from, what it says, under which keys it counts once.
+//! Incoming reports: their origin, their parsed content and their deduplication keys.
 
 use super::built_in;
 use super::deferred::Permit;
@@ -12,57 +12,57 @@ use elpis_regex::Budget;
 use elpis_source_api::{ClusterReport, Report};
 use elpis_tentacle::spool::{Entry, Header};
 
-/// A report as far as it could be read.
+/// An incoming report, with its content or parse error.
 #[derive(Debug)]
 pub(super) struct Parsed {
     pub(super) whence: Whence,
-    /// As people know it: the name of the file.
+    /// The name shown to users, normally the file name.
     pub(super) name: String,
-    /// When it came, Unix milliseconds.
+    /// Receive time in Unix milliseconds.
     pub(super) received_ms: i64,
-    /// Of the current part, if the report is split.
+    /// The report's key, or the key of the current part if the report is split.
     pub(super) key: Key,
     pub(super) content: Result<PackedReport, Bad>,
-    /// Of its content.
+    /// Size of the content in bytes.
     pub(super) bytes: usize,
     pub(super) parts: Option<Box<Parts>>,
-    /// What the patterns of its remaining values may cost.
+    /// The regex step budget that is left for the remaining values.
     pub(super) budget: Budget,
     pub(super) permit: Option<Permit>,
     /// Present only in a genuine report of the built-in agent.
     pub(super) measurements: Option<Vec<Measurement>>,
 }
 
-/// Where it came from, and has to be answered.
+/// The origin of a report, which determines how it is acknowledged.
 #[derive(Debug)]
 pub(super) enum Whence {
-    /// A spooled file; `true` = it was handed on before from another shard.
+    /// A spool entry, and whether it was already forwarded from another shard.
     File(Entry, bool),
-    /// Delivered by a source.
+    /// A delivery from a source.
     Source(Receipt),
 }
 
-/// Why a file is no report, and whose it is.
+/// The reason why a report is rejected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bad {
     pub(super) why: String,
     pub(super) line: Option<usize>,
-    /// Name of the agent, where the file tells it.
+    /// The agent's name, if it could be read from the report.
     pub(super) agent: Option<String>,
 }
 
-/// Under which keys a report counts once.
+/// The deduplication keys of a report.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Key {
-    /// Its own. It makes the transaction count once.
+    /// The report's unique key, which makes its transaction idempotent.
     pub(super) own: [u8; 32],
-    /// Of its name and content alone, when it does not say when it was made: the same again may be a retry, or the next
-    /// report of an agent whose values stand still.
+    /// A hash of only the name and content, for a report without a timestamp. A report with the same hash may
+    /// be a retry, or the next report of an agent whose values have not changed.
     pub(super) content: Option<[u8; 32]>,
 }
 
 impl Key {
-    /// Both.
+    /// Returns the unique key and, if present, the content key.
     pub(super) fn all(&self) -> impl Iterator<Item = [u8; 32]> + use<> {
         [Some(self.own), self.content].into_iter().flatten()
     }
@@ -102,7 +102,7 @@ impl Parsed {
         }
     }
 
-    /// Not even an entry of the spool.
+    /// Creates a rejected report for a spool entry that is corrupt.
     pub(super) fn damaged(entry: Entry, why: String) -> Parsed {
         let key = Key { own: sha(&[format!("damaged {}", entry.id).as_bytes()]), content: None };
         Parsed {
@@ -119,7 +119,7 @@ impl Parsed {
         }
     }
 
-    /// Values by name, from a source. `run` is the source's own random number.
+    /// Converts a report from a source. `run` is the source's random run id.
     pub(super) fn of_source(receipt: Receipt, run: &[u8; 16], given: SourceReport, now_ms: i64) -> Parsed {
         match given {
             SourceReport::Agent(report) => Parsed::of_named_values(receipt, run, report, now_ms),
@@ -165,18 +165,18 @@ impl Parsed {
         }
     }
 
-    /// The key of the whole report.
+    /// Returns the key of the whole report.
     pub(super) fn report_key(&self) -> Key {
         self.parts.as_ref().map_or(self.key, |parts| parts.report_key)
     }
 
-    /// Every key that may be recorded already.
+    /// Returns every key under which the report or its current part may already be committed.
     pub(super) fn keys(&self) -> impl Iterator<Item = [u8; 32]> + use<> {
         let whole = self.report_key();
         whole.all().chain(Some(self.key.own).filter(|part| *part != whole.own))
     }
 
-    /// Moves on to the next part; `false` = there is none.
+    /// Advances to the next part. Returns `false` if there is none.
     pub(super) fn advance(&mut self) -> bool {
         let Some(parts) = &mut self.parts else { return false };
         let has_next = parts.advance();
@@ -184,7 +184,7 @@ impl Parsed {
         has_next
     }
 
-    /// The shard that it was given to.
+    /// Returns the shard that the report was routed to.
     pub(super) fn shard(&self) -> u16 {
         match (&self.whence, &self.content) {
             (Whence::File(entry, _), _) => entry.shard,
@@ -195,7 +195,7 @@ impl Parsed {
         }
     }
 
-    /// Name of its agent, as far as it tells.
+    /// Returns the agent's name, if known.
     pub(super) fn agent(&self) -> Option<&str> {
         let name = match &self.content {
             Ok(report) => report.agent_name().ok(),
@@ -204,7 +204,7 @@ impl Parsed {
         name.map(str::trim_end)
     }
 
-    /// How many values it has.
+    /// Returns the number of values in the report.
     pub(super) fn values(&self) -> usize {
         self.content.as_ref().map_or(0, PackedReport::values)
     }

@@ -1,26 +1,27 @@
-//! Splits a report with long data lists into parts that are committed one after another, so that no transaction and no turn of
-//! a lane grows with the report. The split depends on the file alone: after a failover, the next node skips the same parts.
+//! Splits a report with long data lists into parts that are committed one after another, so that neither a
+//! transaction nor an iteration of the lane's loop grows with the report. The split depends only on the
+//! report, so after a failover the next node skips the same parts.
 
 use super::parsed::{Key, sha};
 use elpis_agentxml::{Clock, PackedReport};
 use jiff::tz::TimeZone;
 
-/// Values in one part. A report is split when it has this many more values than modules.
+/// Number of values per part. A report is split if its values outnumber its modules by more than this.
 const PART_VALUES: usize = 1_000;
 
-/// Progress through a report that is split.
+/// Progress through a split report.
 #[derive(Debug)]
 pub(super) struct Parts {
-    /// Key of the whole report; the last part is recorded under it.
+    /// Key of the whole report. The last part is committed under this key.
     pub(super) report_key: Key,
-    /// The part of each value, in the order of the file. Older values are in earlier parts.
+    /// The part number of each value, in document order. Older values are in earlier parts.
     part_of_value: Vec<u32>,
     current: u32,
     count: u32,
 }
 
 impl Parts {
-    /// `None` = the report is small enough to be processed at once.
+    /// Splits a report. Returns `None` if it is small enough to be processed at once.
     pub(super) fn of(report: &PackedReport, report_key: Key, received: i64) -> Option<Box<Parts>> {
         if report.values() <= report.modules().len() + PART_VALUES {
             return None;
@@ -30,7 +31,7 @@ impl Parts {
         let time = |text: Option<&str>| clock.read(text?).ok();
         let file_time = time(report.attribute("timestamp")).unwrap_or(i64::MAX);
         let items = report.modules().flat_map(|module| module.items());
-        // Values with an unreadable time come last, so that the remark about them outlasts the report.
+        // Values with an invalid timestamp go last, so that no later part clears the remark about them.
         let time_of = |own: Option<&str>| own.map_or(file_time, |_| time(own).unwrap_or(i64::MAX));
         let mut by_time: Vec<(i64, usize)> = items.map(|(_, own)| time_of(own)).zip(0..).collect();
         by_time.sort_unstable();
@@ -42,12 +43,12 @@ impl Parts {
         Some(Box::new(Parts { report_key, part_of_value, current: 0, count }))
     }
 
-    /// Whether the value with this index in the file belongs to the current part.
+    /// Returns whether the value with this index in the report belongs to the current part.
     pub(super) fn includes(&self, value: usize) -> bool {
         self.part_of_value.get(value) == Some(&self.current)
     }
 
-    /// The key under which the current part is recorded.
+    /// Returns the key under which the current part is committed.
     pub(super) fn key(&self) -> Key {
         match self.current + 1 == self.count {
             true => self.report_key,
@@ -57,7 +58,7 @@ impl Parts {
         }
     }
 
-    /// Moves on to the next part; `false` = the current one was the last.
+    /// Advances to the next part. Returns `false` if the current part was the last.
     pub(super) fn advance(&mut self) -> bool {
         let has_next = self.current + 1 < self.count;
         self.current += u32::from(has_next);

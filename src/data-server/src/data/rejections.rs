@@ -1,19 +1,20 @@
-//! Rate limit for the events about reports that go to `bad/`. What gets no event of its own is counted in a summary. Pure.
+//! Rate limit for events about reports that are moved to `bad/`. Rejections above the limit are counted in a
+//! summary event. No I/O.
 
 use std::collections::{BTreeSet, HashMap};
 
 const WINDOW_S: i64 = 60;
-/// Events in one window and lane, and for one agent.
+/// Maximum number of events per window: for the whole lane, and for one agent.
 const MAX_EVENTS: usize = 20;
 const MAX_EVENTS_PER_AGENT: usize = 5;
-/// A summary follows the first report that it counts by this long.
+/// Delay between the first summarized rejection and the summary event, in seconds.
 const SUMMARY_DELAY_S: i64 = 10;
 const MAX_NAMED_AGENTS: usize = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct RejectionEvents {
     window_start: i64,
-    /// Events in this window, by agent name.
+    /// Number of events in the current window, by agent name.
     events: HashMap<String, usize>,
     summary: Option<Summary>,
 }
@@ -27,7 +28,7 @@ struct Summary {
 }
 
 impl RejectionEvents {
-    /// Whether this rejection gets an event of its own.
+    /// Counts a rejection and returns whether it gets an event of its own.
     pub(super) fn admit(&mut self, agent: Option<&str>, reason: &str, now: i64) -> bool {
         if !(self.window_start..self.window_start + WINDOW_S).contains(&now) {
             self.window_start = now;
@@ -48,15 +49,16 @@ impl RejectionEvents {
         false
     }
 
-    /// The text of the summary event, once it is due.
+    /// Returns the text of the summary event once it is due.
     pub(super) fn take_summary(&mut self, node: &str, now: i64) -> Option<String> {
         let Summary { reports, agents, last_reason, .. } =
             self.summary.take_if(|summary| now >= summary.since + SUMMARY_DELAY_S)?;
         let agents = Vec::from_iter(agents).join(", ");
         let among =
-            if agents.is_empty() { String::new() } else { format!(", including reports of {agents}") };
+            if agents.is_empty() { String::new() } else { format!(", including reports from {agents}") };
         Some(format!(
-            "Further reports refused and moved to bad/ on node {node}: {reports}{among}. Last reason: {last_reason}"
+            "Further reports rejected and moved to bad/ on node {node}: {reports}{among}. Last reason: \
+             {last_reason}"
         ))
     }
 }
@@ -74,7 +76,7 @@ mod tests {
         assert_eq!(events.take_summary("n1", 1_009), None);
         let summary = events.take_summary("n1", 1_010).unwrap();
         assert!(
-            summary.contains("n1: 180, including reports of noisy, web-15") && summary.ends_with("over"),
+            summary.contains("n1: 180, including reports from noisy, web-15") && summary.ends_with("over"),
             "{summary}"
         );
         assert_eq!(events.take_summary("n1", 1_050), None);

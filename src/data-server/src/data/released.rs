@@ -1,22 +1,24 @@
-//! What version 0.1.0 offered to programs that read data files themselves.
+//! The version 0.1.0 API for programs that parse reports themselves.
 
 use super::facts::{self, Facts};
 use elpis_agentxml::{AgentReport, PackedReport, ReportModule, XmlError};
 use elpis_monitor::{Module, Reading};
 use jiff::tz::TimeZone;
 
-/// Reads the header. `received` = receive time in Unix seconds: the time of a file that names none.
+/// Parses a report's header. `received` is the receive time in Unix seconds, which is used if the report has
+/// no timestamp.
 pub fn facts(report: &AgentReport, received: i64, zone: &TimeZone) -> Result<Facts, XmlError> {
     facts::facts(&report.into(), received, zone)
 }
 
-/// The module that a file describes; `None` = there can be no such module. `module_interval` multiplies `agent_interval_s`.
+/// Returns the module that a report describes, or `None` if it is invalid. `module_interval` is a multiple of
+/// `agent_interval_s`.
 pub fn module_of(report: &ReportModule, agent_interval_s: u32) -> Option<Module> {
     let (module, _) = facts::module_of(alone(report).modules().next()?, agent_interval_s).ok()?;
     Some(module)
 }
 
-/// Values of a module in the order written.
+/// Returns a module's values in document order.
 pub fn readings(module: &ReportModule, facts: &Facts, zone: &TimeZone) -> Vec<Reading> {
     let report = alone(module);
     let values = report.modules().flat_map(|module| facts::readings(module, facts, zone, facts.time).0);

@@ -1,4 +1,5 @@
-//! Reports that wait, taken in one after another. What one of them needs from the database is asked beside the loop.
+//! A lane's report queue, processed sequentially. The database lookups that a report needs run in background
+//! tasks.
 
 use super::agents::Resolved;
 use super::ask::Answer;
@@ -25,52 +26,53 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub(super) const DAY_S: i64 = 86_400;
-/// Values judged before the writers have a turn: they share the thread, and the database waits for their next statement.
+/// Number of values evaluated before yielding to the writers. They run on the same thread, and the database
+/// is waiting for their next statement.
 const IN_A_ROW: usize = 200;
-/// After this long, the lane hands over its batch and handles its other work before it takes more reports.
+/// Maximum time spent on reports before the lane submits its batch and handles its other work.
 const TIME_SLICE: Duration = Duration::from_millis(200);
-/// Reports that may wait for stored samples before no more files are read.
+/// Maximum number of reports waiting for stored samples. At this limit, no more reports are read.
 const MAX_LATE: usize = 256;
 
-/// In their order.
+/// The reports that are waiting to be processed, in order.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     pub(super) waiting: VecDeque<Parsed>,
-    /// So many of the first ones were in the last question for what is recorded.
+    /// Number of reports at the front of the queue that the last duplicate lookup covered.
     pub(super) asked: usize,
-    /// Reports that wait for the stored samples that their late ones join; one for each agent.
+    /// Reports with late samples that are waiting for the stored series, at most one per agent.
     late: VecDeque<Late>,
     pub(super) deferred: Deferred,
-    /// When the evaluation of the current report began.
+    /// Start time of the current report's evaluation.
     started: Option<Instant>,
     rejections: RejectionEvents,
-    /// What was found for the first one: who has the name of its agent's parent.
+    /// The result of the parent lookup for the first waiting report: its agent and the parent, if found.
     pub(super) parent: Option<(AgentId, Option<AgentId>)>,
 }
 
 impl Reports {
-    /// So many wait aside that no more files are to be read.
+    /// Returns whether so many reports are late or deferred that the lane must stop reading more.
     pub(super) fn is_full(&self) -> bool {
         self.late.len() >= MAX_LATE || self.deferred.is_full()
     }
 
-    /// The answer about a parent belongs to the first waiting report, so no other may go before it.
+    /// Returns whether the first report must stay first, because the parent lookup result belongs to it.
     pub(super) fn is_first_pinned(&self) -> bool {
         self.parent.is_some() && !self.waiting.is_empty()
     }
 }
 
-/// A report whose late samples need a stored curve.
+/// A report whose late samples need a stored time series.
 #[derive(Debug)]
 struct Late {
     parsed: Parsed,
     resolved: Resolved,
-    /// Modules with numbers, and with text, and since when.
+    /// The numeric and the text modules whose series are needed, with their start times.
     wanted: [Vec<(ModuleId, i64)>; 2],
-    /// The curve is read once so many batches stand: all that came before.
+    /// The series are read once this many batches are committed, so that they include all earlier samples.
     batches: u64,
     time: i64,
-    /// Its batch is its own.
+    /// Whether the report is suspected of being poison and needs a batch of its own.
     is_suspect: bool,
     curves: Curves,
 }
@@ -82,7 +84,8 @@ enum Curves {
     Loaded,
 }
 
-/// An event about something that could not be used. `module`: its name, may be empty.
+/// Builds an error event about input that could not be processed. `module` is the module's name and may be
+/// empty.
 pub(super) fn trouble(
     agent: Option<&Agent>,
     id: Option<ModuleId>,
@@ -106,7 +109,8 @@ pub(super) fn trouble(
     }
 }
 
-/// The shard is judged elsewhere now. A file stays in the spool for whoever has it.
+/// Leaves a report to the new owner of its shard: a source has to redeliver it, and a spool entry stays in
+/// the spool.
 fn leave_to_next(whence: Whence) {
     match whence {
         Whence::Source(receipt) => receipt.back(),
@@ -114,18 +118,19 @@ fn leave_to_next(whence: Whence) {
     }
 }
 
-/// What became of a report.
+/// The result of processing a report.
 enum Taken {
-    /// It is in the open batch, or set aside by it.
+    /// The report was added to the open batch, as accepted or rejected.
     Done,
-    /// It was handed on to another shard: no report of ours.
+    /// The report belongs to another shard and is being forwarded.
     HandedOn,
-    /// It waits for an answer.
+    /// The report is waiting for a background request.
     Waits,
 }
 
 impl Lane {
-    /// Takes reports into the open batch until one has to wait. A suspect has a batch to itself.
+    /// Adds reports to the open batch until one has to wait. A suspected poison report gets a batch of its
+    /// own.
     pub(super) async fn take_reports(&mut self) -> Result<(), Stop> {
         let (mut values, begin) = (0, Instant::now());
         while !self.is_asking && self.open.has_room() {
@@ -175,7 +180,7 @@ impl Lane {
         Ok(())
     }
 
-    /// What is held against a report, by the database or by earlier crashes.
+    /// Returns a report's poison state, based on database rejections and earlier crashes.
     fn suspicion(&self, key: &[u8; 32]) -> Option<Suspicion> {
         match self.intake.crashes.count(key) {
             0 => self.suspects.of(key),
@@ -184,7 +189,7 @@ impl Lane {
         }
     }
 
-    /// Asks which of the waiting reports are recorded already.
+    /// Starts a lookup of which waiting reports are already committed.
     fn ask_for_waiting(&mut self) {
         self.reports.asked = self.reports.waiting.len();
         self.known.ask();
@@ -192,14 +197,15 @@ impl Lane {
         self.ask_known(keys);
     }
 
-    /// When the next deferred report gets its turn: one at a time, and only while the open batch has room.
+    /// Returns when the next deferred report is due. Deferred reports resume one at a time, and only while
+    /// the open batch is not full.
     pub(super) fn next_turn_at(&self, now: Instant) -> Option<Instant> {
         let due = self.reports.deferred.due_at(now)?;
         let is_in_turn = self.reports.waiting.iter().any(|parsed| parsed.permit.is_some());
         (!is_in_turn && !self.open.is_full() && !self.is_stopping()).then_some(due)
     }
 
-    /// Puts a deferred report behind the waiting ones, if it is time.
+    /// Moves the next deferred report to the back of the queue, if one is due.
     pub(super) fn resume_deferred(&mut self) {
         let now = Instant::now();
         if self.next_turn_at(now).is_none_or(|due| due > now) {
@@ -211,7 +217,7 @@ impl Lane {
         }
     }
 
-    /// The next report must find the open batch empty, and keep it to itself.
+    /// Returns whether the next report needs an empty batch to itself.
     pub(super) fn is_isolating(&self) -> bool {
         let is_due = |late: &Late| late.is_suspect && late.curves == Curves::Loaded;
         self.reports.late.front().is_some_and(is_due) && !self.reports.is_first_pinned()
@@ -228,7 +234,7 @@ impl Lane {
             return Ok(());
         }
         if self.known.holds(&parsed.report_key(), received, self.retry_s(&parsed)) {
-            // Its samples stand already, or will before this entry goes.
+            // A duplicate: its samples are already committed, or will be before this copy is acknowledged.
             self.answer(parsed.whence);
             return Ok(());
         }
@@ -257,7 +263,7 @@ impl Lane {
         Ok(())
     }
 
-    /// It is in the open batch, and counts.
+    /// Adds a report's keys to the open batch, so that later copies are detected as duplicates.
     pub(super) fn is_in(&mut self, key: &super::parsed::Key, received: i64) {
         self.known.begin(key, received);
         self.open.pack.report(key.own);
@@ -266,7 +272,8 @@ impl Lane {
         }
     }
 
-    /// Within so many seconds the same report is a retry: half the agent's interval.
+    /// Returns the number of seconds within which an identical report counts as a retry: half the agent's
+    /// interval.
     fn retry_s(&self, parsed: &Parsed) -> i64 {
         let Ok(report) = &parsed.content else { return 0 };
         let held = || {
@@ -283,7 +290,7 @@ impl Lane {
         }
         let Ok(report) = &parsed.content else { return Ok(Taken::Done) };
         if report.server_name().is_some() {
-            // A server's sign of life, no agent.
+            // This is a server's heartbeat, not an agent's report.
             self.answer(parsed.whence);
             return Ok(Taken::Done);
         }
@@ -306,7 +313,8 @@ impl Lane {
                 return Ok(Taken::HandedOn);
             }
             let why =
-                "the file was forwarded before and its agent belongs to yet another shard; send it again";
+                "the report was already forwarded once, but its agent belongs to yet another shard; \
+                 send it again";
             let bad = Bad { why: why.to_owned(), line: None, agent: Some(facts.name) };
             self.set_aside(parsed, bad);
             return Ok(Taken::Done);
@@ -325,7 +333,7 @@ impl Lane {
         Ok(self.take_values(parsed, &facts, &zone, received))
     }
 
-    /// Agent and modules are there.
+    /// Processes the values of a report whose agent and modules exist.
     fn take_values(&mut self, mut parsed: Parsed, facts: &Facts, zone: &TimeZone, received: i64) -> Taken {
         let Parsed { content: Ok(report), parts, budget, .. } = &mut parsed else { return Taken::Done };
         let Some(resolved) = budget.run(|| self.resolve(facts, (report, parts.as_deref()), zone, received))
@@ -335,7 +343,7 @@ impl Lane {
         };
         let wanted = self.curves_wanted(&resolved);
         if wanted.iter().any(|modules| !modules.is_empty()) {
-            // What else is under way may belong to the same curves.
+            // Uncommitted batches may contain samples of the same series, so wait for them before reading.
             let (batches, time) = (self.batches_so_far(), facts.time);
             self.open.hurries |= !self.open.is_empty();
             let is_suspect = self.suspicion(&parsed.key.own).is_some();
@@ -354,8 +362,8 @@ impl Lane {
         self.complete(parsed, over_limit);
     }
 
-    /// The current part of a report is in the open batch, or recorded: queues the next part, or acknowledges the report.
-    /// One with modules `over_limit` also goes to `bad/`.
+    /// Called once the current part of a report is in the open batch or already committed. Queues the next
+    /// part, or acknowledges the report. A report with modules `over_limit` is also copied to `bad/`.
     fn complete(&mut self, mut parsed: Parsed, over_limit: Option<String>) {
         let (now, reports) = (Instant::now(), &mut self.reports);
         reports.deferred.record_duration(&parsed, now - reports.started.unwrap_or(now), now);
@@ -372,7 +380,7 @@ impl Lane {
         self.set_aside(parsed, Bad { why, line: None, agent });
     }
 
-    /// Asks for the curves that the first late report needs, as soon as all that came before it stands.
+    /// Starts loading the series for the first late report, once all earlier batches are committed.
     pub(super) fn ask_for_late(&mut self) {
         if let Some(late) = self.reports.late.front_mut()
             && late.curves == Curves::Needed
@@ -384,7 +392,7 @@ impl Lane {
         }
     }
 
-    /// Evaluates the first late report if its curves are loaded; `false` = there is none.
+    /// Evaluates the first late report if its series are loaded. Returns `false` if no late report is ready.
     fn take_late(&mut self) -> bool {
         if self.reports.is_first_pinned() {
             return false;
@@ -404,9 +412,9 @@ impl Lane {
         true
     }
 
-    /// An answer for the reports that wait.
+    /// Handles the result of a background request.
     pub(super) fn take_answer(&mut self, answer: Answer) -> Result<(), Stop> {
-        // Only the reports concerned wait for these two.
+        // These two kinds of request block only the affected reports, so they do not end a pending lookup.
         self.is_asking &= matches!(answer, Answer::Made(_) | Answer::Curves(..));
         match answer {
             Answer::Made(made) => self.take_made(made)?,
@@ -424,7 +432,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Its sender is answered once the open batch stands.
+    /// Acknowledges the report to its sender once the open batch is committed.
     pub(super) fn answer(&mut self, whence: Whence) {
         match whence {
             Whence::File(entry, _) => self.open.finish.push(Finish::Done(entry)),
@@ -437,7 +445,7 @@ impl Lane {
         self.ask(async move {
             let handed_on = tokio::task::spawn_blocking(move || spool.forward(&file, shard)).await;
             if let Ok(Err(error)) = &handed_on {
-                tracing::warn!(entry = %entry.id, %error, "a file of another shard could not be handed on; trying again");
+                tracing::warn!(entry = %entry.id, %error, "cannot forward a report to its shard; retrying");
             }
             Answer::HandedOn(entry, matches!(handed_on, Ok(Ok(()))))
         });
@@ -449,10 +457,10 @@ impl Lane {
         let now = self.base.link.cluster_now_ms().div_euclid(1000);
         let known = agent.as_deref().and_then(|agent| self.names.get(agent.trim_end()));
         let known = known.and_then(|id| self.roster.get(*id)).map(|held| &held.agent);
-        let whose = agent.as_deref().map_or_else(String::new, |agent| format!(" of agent '{agent}'"));
-        let text = format!("Data file {name}{whose} was refused: {why}");
+        let whose = agent.as_deref().map_or_else(String::new, |agent| format!(" (agent '{agent}')"));
+        let text = format!("Report {name}{whose} was rejected: {why}");
         if why == QUARANTINE_REASON {
-            tracing::error!(file = name, agent, "a report is quarantined after two crashes");
+            tracing::error!(file = name, agent, "report quarantined after two crashes");
             self.open
                 .pack
                 .event(Event { severity: Severity::Critical, ..trouble(known, None, "", &text, now) });
@@ -472,7 +480,7 @@ impl Lane {
         }
     }
 
-    /// Adds the event for rejected reports that got none of their own, once it is due.
+    /// Adds the summary event for rate-limited rejections, once it is due.
     pub(super) fn summarize_rejections(&mut self) {
         let now = self.base.link.cluster_now_ms().div_euclid(1000);
         if !self.open.is_alone
@@ -495,7 +503,8 @@ impl Lane {
         let observations = measurements.map(|all| built_in::observations(agent, all, time, &mut values));
         let mut refused = 0;
         if let Some(safe) = agent.safe {
-            // First: it says whether the others mean anything.
+            // Evaluate the safe-mode module first, because its status determines whether the others are
+            // evaluated.
             values.sort_by_key(|(module, _)| *module != safe);
         }
         for (module, reading) in values {
@@ -522,10 +531,10 @@ impl Lane {
             };
             if let Some(why) = why {
                 refused += 1;
-                // One event a day says it; the module's page says it always.
+                // Raise at most one event per day. The module's page always shows the error.
                 if now - held.fed.refusal_told > DAY_S {
                     held.fed.refusal_told = now;
-                    let text = format!("a value was refused: {why}");
+                    let text = format!("a value was rejected: {why}");
                     pack.event(trouble(Some(&agent.agent), Some(module.id), &module.name, &text, now));
                 }
             }
@@ -536,7 +545,8 @@ impl Lane {
                 }
                 continue;
             }
-            // Newer than all that came before: nothing can stand in its second.
+            // A sample that is newer than all earlier ones cannot share its second with a stored row. Any
+            // other sample might.
             let newest = held.state.timestamp.max(held.state.last_try);
             if let Some((second, _)) = outcome.row.as_ref().filter(|(second, _)| *second <= newest) {
                 pack.may_stand(module.id, *second);
@@ -549,6 +559,6 @@ impl Lane {
         }
         pack.touch(id, ServerKind::Data, None);
         pack.learn(learn);
-        tracing::trace!(agent = %agent.agent.name, time, "report taken in");
+        tracing::trace!(agent = %agent.agent.name, time, "report processed");
     }
 }

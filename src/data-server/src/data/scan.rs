@@ -1,4 +1,5 @@
-//! Finds and reads spooled files of the shards that are held. Blocks on the disk: runs on a blocking thread.
+//! Finds and reads the spooled reports of the active shards. Performs blocking disk I/O, so it runs on a
+//! blocking thread.
 
 use super::crashes::{Crashes, MAX_CRASHES, QUARANTINE_REASON};
 use super::parsed::{Bad, Parsed};
@@ -8,40 +9,41 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-/// Files of a shard listed ahead: at least, and at most.
+/// Lower and upper bound on the number of files listed ahead per shard.
 const LISTED_MIN: usize = 64;
 const LISTED_MAX: usize = 2_000;
-/// Of all shards, where that leaves the least for each.
+/// Number of files listed ahead across all shards, unless that leaves less than the minimum per shard.
 const LISTED_ALL: usize = 100_000;
-/// Pause between two looks at the journal and the folders.
+/// Minimum interval between polls of the journal and the shard directories.
 const LIST_EVERY: Duration = Duration::from_millis(100);
-/// All folders are looked at so often, whatever the spool says.
+/// Interval at which all shard directories are checked, even if the spool signals no change.
 const LIST_ALL_EVERY: Duration = Duration::from_secs(20);
-/// Files of one gathering.
+/// Maximum number of files per read.
 const FILES: usize = 500;
-/// Bytes of one gathering.
+/// Maximum number of bytes per read.
 const BYTES: usize = 16 << 20;
-/// Files of one shard before the next shard has its turn.
+/// Number of files read from one shard before moving on to the next.
 const A_TURN: usize = 32;
 
 #[derive(Debug, Default)]
 struct Slot {
     epoch: u64,
     ready: bool,
-    /// Time of the folder at the last listing.
+    /// Modification time of the shard's directory at the last listing.
     changed: Option<SystemTime>,
-    /// List again although the folder's time stands: its clock is coarse.
+    /// Whether to list the directory again even if its modification time is unchanged, because that time is
+    /// coarse.
     again: bool,
-    /// All that waits in the journal is to be found.
+    /// Whether all of the shard's pending journal entries must be read again.
     reread: bool,
     waiting: BTreeMap<EntryId, Entry>,
-    /// The first file that is not listed: nothing from there on may be given out before it is.
+    /// The first file that has not been listed. No entry from this id on may be returned until it is listed.
     unlisted: Option<EntryId>,
-    /// Given out and not finished.
+    /// Entries that were passed to the lane and are not finished yet.
     out: BTreeSet<EntryId>,
 }
 
-/// The shards of one lane, and what waits in them.
+/// Tracks the pending spool entries of one lane's shards.
 #[derive(Debug)]
 pub(super) struct Scanner {
     spool: Spool,
@@ -51,15 +53,16 @@ pub(super) struct Scanner {
     slots: BTreeMap<u16, Slot>,
     next_list: Instant,
     next_full_list: Instant,
-    /// The spool's news at the last listing.
+    /// The spool's change timestamp at the last listing.
     news: Option<SystemTime>,
-    /// Some folder was left out, or the clock of the news is too coarse to be sure.
+    /// Whether the next listing must check all directories, because one was skipped or the change timestamp
+    /// is too coarse to rely on.
     unsure: bool,
-    /// Some shard is not ready yet, or is to be listed again.
+    /// Whether some shard is not ready yet or must be listed again.
     due: bool,
-    /// Entries of all shards that wait.
+    /// Number of waiting entries across all shards.
     listed: usize,
-    /// Shard after which the next gathering begins.
+    /// The shard at which the next read starts.
     turn: u16,
 }
 
@@ -81,7 +84,7 @@ impl Scanner {
         }
     }
 
-    /// This shard is worked on in this epoch.
+    /// Starts scanning a shard in the given epoch, unless it is already being scanned in that epoch.
     pub(super) fn keep(&mut self, shard: u16, epoch: u64) {
         if self.slots.get(&shard).is_none_or(|slot| slot.epoch != epoch) {
             self.remove(shard);
@@ -96,14 +99,15 @@ impl Scanner {
         }
     }
 
-    /// These entries left the work folder.
+    /// Records that an entry has been removed from the spool.
     pub(super) fn finished(&mut self, shard: u16, id: EntryId) {
         if let Some(slot) = self.slots.get_mut(&shard) {
             slot.out.remove(&id);
         }
     }
 
-    /// This entry was not dealt with: it is given out again, after the next listing. Those behind it wait for it.
+    /// Requeues an unprocessed entry. It is returned again after the next listing, and later entries wait
+    /// behind it.
     pub(super) fn again(&mut self, entry: Entry) {
         let Some(slot) = self.slots.get_mut(&entry.shard) else { return };
         slot.out.remove(&entry.id);
@@ -112,8 +116,8 @@ impl Scanner {
         self.listed += usize::from(slot.waiting.insert(entry.id, entry).is_none());
     }
 
-    /// Looks for new entries, ten times a second at most, then reads files up to the bounds: `values` values, [`FILES`] files.
-    /// Files of `paused` shards stay where they are.
+    /// Polls for new entries, at most ten times per second, then reads reports up to the limits of `values`
+    /// values and [`MAX_FILES_PER_READ`] files. Skips the `paused` shards.
     pub(super) fn gather(&mut self, values: usize, paused: &HashSet<u16>) -> Vec<Parsed> {
         if Instant::now() >= self.next_list {
             self.list();
@@ -131,7 +135,8 @@ impl Scanner {
             for &shard in &shards {
                 for in_turn in 0..A_TURN {
                     if taken >= values || found.len() >= FILES || bytes >= BYTES {
-                        // A shard whose files fill every gathering must not keep the turn.
+                        // Move on to the next shard, so that a shard that fills every read cannot starve the
+                        // others.
                         self.turn = shard + u16::from(in_turn > 0);
                         return found;
                     }
@@ -142,13 +147,13 @@ impl Scanner {
                     self.listed -= 1;
                     slot.out.insert(id);
                     let parsed = match self.spool.read(&entry) {
-                        // Somebody else was faster.
+                        // The entry was removed concurrently.
                         Err(error) if error.is_gone() => {
                             self.finished(shard, id);
                             continue;
                         }
                         Err(error) if !matches!(error, SpoolError::Damaged { .. }) => {
-                            tracing::warn!(entry = %id, %error, "a spooled file cannot be read; trying again");
+                            tracing::warn!(entry = %id, %error, "cannot read a spooled report; retrying");
                             self.again(entry);
                             break;
                         }
@@ -165,7 +170,7 @@ impl Scanner {
         }
     }
 
-    /// Files are listed that no gathering has taken yet.
+    /// Returns whether any listed entries have not been read yet.
     pub(super) fn has_waiting(&self) -> bool {
         self.listed > 0
     }
@@ -192,10 +197,10 @@ impl Scanner {
         })
     }
 
-    /// Looks at the journal, then at folders that changed: a large file that came before a small one is found before it is
-    /// given out.
+    /// Polls the journal, then the changed directories. With this order, a large file that arrived before a
+    /// small journal entry is found before that entry is returned.
     fn list(&mut self) {
-        // What the other nodes had is here before a shard is ready.
+        // A shard is ready only once the copies held by other nodes have arrived here.
         if self.slots.values().any(|slot| !slot.ready) {
             let readiness = self.spool.readiness();
             for (shard, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.ready) {
@@ -204,7 +209,8 @@ impl Scanner {
             }
         }
         self.follow();
-        // Before the folders: what comes meanwhile is seen next time.
+        // Read the timestamp before the directories, so that files that arrive in between are found next
+        // time.
         let news = self.spool.news();
         let moved = news != self.news;
         let full = moved || self.unsure || Instant::now() >= self.next_full_list;
@@ -217,7 +223,7 @@ impl Scanner {
         self.due = false;
         let most = self.most();
         for (&shard, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.ready) {
-            // The rest of a long list can wait until what is known of it is given out.
+            // The rest of a long listing can wait until the entries listed so far have been read.
             if !slot.again && (!full || slot.unlisted.is_some()) {
                 continue;
             }
@@ -240,16 +246,16 @@ impl Scanner {
                 }
                 Err(error) => {
                     slot.again = true;
-                    // A file there may have come before what the journal has.
+                    // Block the shard: a file in the directory may be older than the journal's entries.
                     slot.unlisted = Some(EntryId { receive_ms: i64::MIN, receiver: 0, sequence: 0 });
-                    tracing::warn!(shard, %error, "a folder of the spool cannot be listed; trying again");
+                    tracing::warn!(shard, %error, "cannot list a spool directory; retrying");
                 }
             }
             self.due |= slot.again;
         }
     }
 
-    /// Files of a shard listed ahead.
+    /// Returns the number of files to list ahead per shard.
     fn most(&self) -> usize {
         (LISTED_ALL / self.slots.len().max(1)).clamp(LISTED_MIN, LISTED_MAX)
     }
@@ -261,9 +267,9 @@ impl Scanner {
         let came = match self.journal.look(is_followed, &new) {
             Ok(came) => came,
             Err(error) => {
-                // Some of it may have been read.
+                // The journal may have been partly consumed, so read it again for all shards.
                 self.slots.values_mut().for_each(|slot| slot.reread = slot.ready);
-                return tracing::warn!(%error, "the spool's journal cannot be read; trying again");
+                return tracing::warn!(%error, "cannot read the spool's journal; retrying");
             }
         };
         if came.has_gone {
@@ -281,7 +287,7 @@ impl Scanner {
     }
 }
 
-/// Identifies an entry on every node before its report key is known.
+/// Returns a key that identifies an entry on every node before its report key is known.
 fn crash_key(id: EntryId) -> [u8; 32] {
     let mut key = [0xff; 32];
     key[..8].copy_from_slice(&id.receive_ms.to_be_bytes());
@@ -291,7 +297,8 @@ fn crash_key(id: EntryId) -> [u8; 32] {
 }
 
 impl Slot {
-    /// Entries whose segment is gone have files now; says how many of those are too many to be listed ahead.
+    /// Updates the entries that were moved from a deleted journal segment to their own files. Drops those
+    /// beyond the listing limit and returns their number.
     fn follow_moves(&mut self, spool: &Spool, most: usize) -> usize {
         for entry in self.waiting.values_mut() {
             if let Some(moved) = spool.moved(entry) {
@@ -309,7 +316,7 @@ impl Slot {
         let is_free = |id: &EntryId| self.unlisted.is_none_or(|unlisted| *id < unlisted);
         let is_next = self.waiting.first_key_value().is_some_and(|(id, _)| is_free(id));
         let next = if is_next { self.waiting.pop_first() } else { None };
-        // What was listed is over: the rest of the list is due.
+        // The listed entries are exhausted, so the rest must be listed.
         self.again |= self.unlisted.is_some() && (next.is_none() || self.waiting.is_empty());
         next
     }
@@ -320,7 +327,7 @@ mod tests {
     use super::*;
     use elpis_tentacle::spool::Intake;
 
-    /// Looks until nothing more comes; names in their order.
+    /// Reads until no more reports arrive, and returns their names in order.
     fn all(scanner: &mut Scanner) -> Vec<String> {
         let (mut names, mut idle) = (Vec::new(), 0);
         while idle < 3 {
@@ -345,12 +352,12 @@ mod tests {
             names.iter().for_each(|name| drop(intake.accept(name, b"<a/>", 7, 10).unwrap()));
             names
         };
-        // More than are listed ahead, then nothing for a while.
+        // More files than are listed ahead, followed by no new arrivals.
         let long = LISTED_MAX * 2 + 1;
         let mut sent = accept(0, long);
         intake.tidy(true).unwrap();
         assert_eq!(all(&mut scanner), sent);
-        // Seen in the journal, then moved to files, with others behind them.
+        // Entries that are first seen in the journal and then moved to files, with newer entries behind them.
         sent = accept(long, 2 * long);
         scanner.next_list = Instant::now();
         let mut found: Vec<String> =

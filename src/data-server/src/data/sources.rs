@@ -1,4 +1,5 @@
-//! The socket at which sources deliver: one task a connection, which hands each reading to the lane of its shard.
+//! The socket on which sources deliver readings. Each connection has a task that routes every reading to the
+//! lane of its shard.
 
 use super::LANES;
 use crate::session::within;
@@ -17,28 +18,28 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Sources at once.
+/// Maximum number of concurrent source connections.
 const MOST: usize = 64;
-/// How long a source may take to say who it is.
+/// Maximum time for a source to send its hello message.
 const HELLO: Duration = Duration::from_secs(10);
-/// Messages that wait for a source. One that does not read has to begin anew.
+/// Capacity of the outgoing queue per source. A source that stops reading is disconnected and must reconnect.
 const SAID: usize = 4_096;
 
-/// What a lane hears of the sources, in order for each.
+/// A message from a source to a lane. Each source's messages arrive in order.
 #[derive(Debug)]
 pub(super) enum FromSource {
     Came(u64, Voice),
-    /// It runs the checks of these shards, and of no others.
+    /// The complete set of shards whose checks the source runs.
     Wants(u64, Vec<u16>),
     Readings(Delivery),
-    /// Checks that take long.
+    /// The source's long-running checks.
     UnderWay(u64, Vec<elpis_monitor::ModuleId>),
-    /// Nothing more comes of these shards.
+    /// The source will deliver no more results for these shards.
     Finished(u64, Vec<u16>),
     Gone(u64),
 }
 
-/// A lane's part of a delivery.
+/// The part of a delivery that belongs to one lane.
 #[derive(Debug)]
 pub(super) struct Delivery {
     pub(super) receipt: Receipt,
@@ -53,35 +54,36 @@ pub(super) enum SourceReport {
     Cluster(ClusterReport),
 }
 
-/// How a source is spoken to.
+/// The sending half of a source's connection.
 #[derive(Clone, Debug)]
 pub(super) struct Voice {
-    /// Frames: a shard's checks take much less room in them.
+    /// Queue of encoded frames, which use much less memory than a shard's decoded checks.
     out: mpsc::Sender<Vec<u8>>,
     end: CancellationToken,
     pub(super) source: Arc<str>,
-    /// Name of the node on which it runs.
+    /// Name of the node on which the source runs.
     node: Arc<str>,
 }
 
 impl Voice {
-    /// What cannot be said ends the connection: the source begins anew and misses nothing.
+    /// Sends a message. If that fails, closes the connection, so that the source reconnects and misses
+    /// nothing.
     pub(super) fn say(&self, message: &ToSource) {
         if self.end.is_cancelled() {
             return;
         }
         let why = match frame(message).map(|message| self.out.try_send(message)) {
-            Ok(Err(TrySendError::Full(_))) => "it does not listen".to_owned(),
+            Ok(Err(TrySendError::Full(_))) => "the source is not reading its messages".to_owned(),
             Err(error) => error.to_string(),
             Ok(_) => return,
         };
-        tracing::warn!(source = %self.source, %why, "a source's connection is closed");
+        tracing::warn!(source = %self.source, %why, "closing a source connection");
         self.end.cancel();
     }
 }
 
-/// Answers a delivery once each part of it stands, or has to go elsewhere. Lost without either, nothing is answered: the
-/// source delivers again.
+/// Acknowledges a delivery once each of its parts is committed or redirected. If a part is dropped without
+/// either, no response is sent and the source delivers again.
 #[derive(Debug)]
 pub(super) struct Receipt(Arc<Owed>);
 
@@ -99,7 +101,7 @@ impl Receipt {
         Receipt(Arc::new(Owed { number, voice, parts, is_back }))
     }
 
-    /// For one more part.
+    /// Returns a receipt for one more part of the delivery.
     pub(super) fn part(&self) -> Receipt {
         self.0.parts.fetch_add(1, Ordering::Relaxed);
         Receipt(self.0.clone())
@@ -109,12 +111,12 @@ impl Receipt {
         &self.0.voice.source
     }
 
-    /// Name of the node on which the source runs.
+    /// Returns the name of the node on which the source runs.
     pub(super) fn node(&self) -> &Arc<str> {
         &self.0.voice.node
     }
 
-    /// This part is in the database, or nothing that belongs there.
+    /// Marks this part as committed, or as having nothing to store.
     pub(super) fn stands(self) {
         let Owed { number, voice, parts, is_back } = &*self.0;
         if parts.fetch_sub(1, Ordering::Relaxed) == 1 {
@@ -124,21 +126,21 @@ impl Receipt {
         }
     }
 
-    /// This part is judged elsewhere.
+    /// Marks this part as belonging to another data server.
     pub(super) fn back(self) {
         self.0.is_back.store(true, Ordering::Relaxed);
         self.stands();
     }
 }
 
-/// Opens the socket; its folder is made if it is not there.
+/// Binds the socket, creating its directory if necessary.
 pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
     let _ = std::fs::remove_file(path);
     let listener = UnixListener::bind(path)?;
-    // Who gets into the folder is the folder's business.
+    // The directory's permissions control who can reach the socket.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
     Ok(listener)
 }
@@ -155,7 +157,7 @@ pub(super) async fn serve(
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a source");
+                tracing::warn!(%error, "cannot accept a source connection");
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -165,12 +167,12 @@ pub(super) async fn serve(
         tokio::task::spawn_local(within(session.clone(), async move {
             match attend(stream, id, &lanes).await {
                 Ok(()) => {}
-                // It was stopped or killed. The node agent tells of that.
-                Err(WireError::Io(error)) => tracing::info!(%error, "a source's connection ended"),
-                Err(error) => tracing::warn!(%error, "a source's connection ended"),
+                // The source was stopped or killed, which the node daemon already reports.
+                Err(WireError::Io(error)) => tracing::info!(%error, "source connection closed"),
+                Err(error) => tracing::warn!(%error, "source connection closed"),
             }
             for lane in &lanes {
-                // A lane that is gone ends the session, and that this.
+                // If a lane has ended, the session is ending too and will cancel this task.
                 let _ = lane.send(FromSource::Gone(id)).await;
             }
             drop(slot);
@@ -219,7 +221,7 @@ async fn attend(stream: UnixStream, id: u64, lanes: &[mpsc::Sender<FromSource>])
     }
 }
 
-/// What each lane has to hear of a message.
+/// Splits a source's message into one message per lane.
 fn divide(
     id: u64,
     message: ToJudge<'static>,

@@ -1,4 +1,4 @@
-//! Files of a lane's shards, read beside its loop.
+//! Reads the spooled reports of a lane's shards in a background task.
 
 use super::crashes::Crashes;
 use super::parsed::Parsed;
@@ -10,23 +10,23 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Pause between two looks at an empty spool.
+/// Polling interval while the spool is empty.
 const IDLE: Duration = Duration::from_millis(100);
 
 pub(super) struct Spooled {
-    /// Away while it reads.
+    /// The scanner, or `None` while the background task has it.
     scanner: Option<Scanner>,
     reading: Option<JoinHandle<(Scanner, Vec<Parsed>)>>,
-    /// What the scanner has to be told when it is back.
+    /// Finished entries to pass to the scanner before its next read.
     finished: Vec<(u16, EntryId)>,
-    /// Entries that were not dealt with.
+    /// Unprocessed entries to requeue before the next read.
     again: Vec<Entry>,
     next: Instant,
-    /// The last reading left files behind.
+    /// Whether the last read left reports in the spool.
     pub(super) has_more: bool,
 }
 
-/// The thread that reads has ended by a panic.
+/// The error returned when the reading thread has panicked.
 pub(super) struct Broken;
 
 impl Spooled {
@@ -42,12 +42,12 @@ impl Spooled {
         }
     }
 
-    /// When files may be read again; `None` = they are being read.
+    /// Returns when the next read may start, or `None` while a read is in progress.
     pub(super) fn next_at(&self) -> Option<Instant> {
         self.reading.is_none().then_some(self.next)
     }
 
-    /// Begins to read so many values, if it is time.
+    /// Starts reading up to `values` values, if a read is due.
     pub(super) fn read(&mut self, values: usize, paused: HashSet<u16>) {
         if Instant::now() < self.next {
             return;
@@ -63,30 +63,31 @@ impl Spooled {
         }));
     }
 
-    /// What was read; never, when nothing is being read. May be cancelled.
+    /// Waits for the read in progress and returns its reports. Never completes if no read is in progress.
+    /// Cancel safe.
     pub(super) async fn back(&mut self) -> Result<Vec<Parsed>, Broken> {
         let Some(reading) = &mut self.reading else { return std::future::pending().await };
         let read = reading.await;
         self.reading = None;
         let (scanner, parsed) = read.map_err(|_| Broken)?;
-        // What waits and cannot be read now is not more for this batch.
+        // Entries that are waiting but currently unreadable must not hold up the open batch.
         self.has_more = !parsed.is_empty() && scanner.has_waiting();
         self.scanner = Some(scanner);
         self.next = Instant::now() + if parsed.is_empty() { IDLE } else { Duration::ZERO };
         Ok(parsed)
     }
 
-    /// These entries left the spool.
+    /// Records that these entries have been removed from the spool.
     pub(super) fn finished(&mut self, entries: impl Iterator<Item = (u16, EntryId)>) {
         self.finished.extend(entries);
     }
 
-    /// This entry was not dealt with: it is given out again.
+    /// Requeues an unprocessed entry, so that it is read again.
     pub(super) fn again(&mut self, entry: Entry) {
         self.again.push(entry);
     }
 
-    /// The scanner, unless it is reading.
+    /// Returns the scanner, unless a read is in progress.
     pub(super) fn scanner(&mut self) -> Option<&mut Scanner> {
         self.scanner.as_mut()
     }

@@ -1,23 +1,23 @@
-//! What makes the database refuse a batch? Each report and each result of a refused batch gets a batch to itself; one that
-//! is refused alone is the one.
+//! Finds the poison item that makes the database reject a batch. Each report and check result of a rejected
+//! batch is retried in a batch of its own. An item that is rejected on its own is the poison.
 
 use elpis_monitor::ModuleId;
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// Suspects at most; above, all are forgotten and found again.
+/// Maximum number of tracked items. Above this, all entries are cleared and have to be detected again.
 const MOST: usize = 10_000;
 
-/// What is held against a report or a result.
+/// The poison state of a report or check result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Suspicion {
-    /// It was in a refused batch: it has to come alone.
+    /// The item was in a rejected batch and must be retried on its own.
     Alone,
-    /// The database refuses it; the reason.
+    /// The item is poison, for this reason.
     Guilty(String),
 }
 
-/// The key of a check's result.
+/// Returns the key of a check result.
 pub(super) fn key_of_check(module: ModuleId, slot: i64) -> [u8; 32] {
     let mut key = [0; 32];
     key[..4].copy_from_slice(&module.0.to_be_bytes());
@@ -25,12 +25,12 @@ pub(super) fn key_of_check(module: ModuleId, slot: i64) -> [u8; 32] {
     key
 }
 
-/// By key. Lives as long as the process: sessions end with a refused batch.
+/// Poison states by key. They live as long as the process, because a rejected batch ends the session.
 #[derive(Debug, Default)]
 pub(super) struct Suspects(Mutex<HashMap<[u8; 32], Suspicion>>);
 
 impl Suspects {
-    /// A batch of these was refused.
+    /// Records that the database rejected a batch with these keys.
     pub(super) fn refused(&self, keys: &[[u8; 32]], why: &str) {
         let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if suspects.len() + keys.len() > MOST {
@@ -44,7 +44,7 @@ impl Suspects {
         }
     }
 
-    /// These are stored, or set aside: nothing is held against them any more.
+    /// Clears the state of items that have been committed, as stored or as rejected.
     pub(super) fn stands(&self, keys: &[[u8; 32]]) {
         let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !suspects.is_empty() {

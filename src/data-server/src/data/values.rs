@@ -1,4 +1,4 @@
-//! Where the last values of modules lie follows from the oldest program of the cluster.
+//! Selects the storage format for the last values of modules, based on the oldest version in the cluster.
 
 use crate::base::Base;
 use elpis_store::Writer;
@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often the cluster's level is looked at.
+/// Polling interval for the cluster's compatibility level.
 const LOOK: Duration = Duration::from_millis(500);
-/// Shards whose values are moved in one transaction.
+/// Number of shards whose values are converted in one transaction.
 const AT_ONCE: usize = 256;
 
-/// Packs values into rows of agents while every program of the cluster reads them there. When an older one comes (back), they
-/// go into the modules' own rows at once, for it may be the next to own a shard. Ends with the session.
+/// Enables packing of last values into per-agent rows while every node's version supports it. When an older
+/// version joins or returns, immediately moves the values back to the per-module rows, because that node may
+/// be the next owner of a shard. Runs until the session ends.
 pub(super) async fn follow(base: Arc<Base>, writer: Writer) {
     let (mut moved, mut were_packed) = (BTreeSet::new(), true);
     loop {
@@ -27,7 +28,7 @@ pub(super) async fn follow(base: Arc<Base>, writer: Writer) {
             let owned = map.shards.iter().zip(0u16..).filter(|(owner, _)| owner.node == me);
             let owned: BTreeSet<u16> = owned.map(|(_, shard)| shard).collect();
             moved.retain(|shard| owned.contains(shard));
-            // A batch that was packed before may still be on its way.
+            // A batch that was built in the packed format may still be in flight.
             if std::mem::take(&mut were_packed) {
                 sleep(LOOK).await;
             }
@@ -37,7 +38,8 @@ pub(super) async fn follow(base: Arc<Base>, writer: Writer) {
                     if values > 0 {
                         tracing::info!(
                             values,
-                            "values moved to where the cluster's older programs read them"
+                            "last values converted to the storage format of the cluster's older \
+                             versions"
                         );
                     }
                     moved.extend(&waiting);
@@ -46,7 +48,7 @@ pub(super) async fn follow(base: Arc<Base>, writer: Writer) {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "values stay where older programs do not read them; tried again");
+                    tracing::warn!(%error, "cannot convert last values to the storage format of older versions; retrying");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Writes a lane's batches beside its loop, one transaction at a time.
+//! Writes a lane's batches in a background task, one transaction at a time.
 
 use super::ask::asked;
 use super::bad_files::BadFiles;
@@ -19,20 +19,22 @@ use tokio_util::sync::CancellationToken;
 const AGAIN_MIN: Duration = Duration::from_millis(20);
 const AGAIN_MAX: Duration = Duration::from_millis(500);
 
-/// What became of a batch.
+/// The result of writing a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wrote {
-    /// It stands, once.
+    /// The batch is committed, exactly once.
     Done,
-    /// The fence refused it: this session or process is over, or somebody wrote a newer row.
+    /// The fence rejected the batch: this session or process has ended, or another writer has raised the
+    /// fence row.
     Fenced,
-    /// What it was computed from is stale: nothing was written, state has to be read again.
+    /// The batch was computed from stale state. Nothing was written, and the state must be reloaded.
     Stale,
-    /// The database refuses the content, for good; nothing was written. With the reason.
+    /// The database permanently rejected the content, for this reason. Nothing was written.
     Refused(String),
 }
 
-/// Commits a batch, the same one again until its outcome is known. Ends only with an answer; cancel it with the session.
+/// Commits a batch, retrying until its outcome is known. There is no timeout, so the caller must cancel it
+/// when the session ends.
 async fn commit(base: &Base, part: &'static str, batch: &Batch) -> Wrote {
     let gate = base.link.gate();
     let mut again = AGAIN_MIN;
@@ -45,11 +47,11 @@ async fn commit(base: &Base, part: &'static str, batch: &Batch) -> Wrote {
             }
             Err(CommitError::Fenced) => {
                 base.health.ok(part);
-                tracing::warn!(writer = %batch.writer.name, session = batch.writer.session, "refused by the fence");
+                tracing::warn!(writer = %batch.writer.name, session = batch.writer.session, "batch rejected by the fence");
                 return Wrote::Fenced;
             }
             Err(CommitError::NoLease) => {
-                // Not the database's fault. The same session may get its lease back.
+                // This is not a database failure, and the same session may regain its lease.
                 base.health.ok(part);
                 if gate.lease().session != batch.writer.session {
                     return Wrote::Fenced;
@@ -57,7 +59,7 @@ async fn commit(base: &Base, part: &'static str, batch: &Batch) -> Wrote {
             }
             Err(CommitError::NotDone(error)) if error.is_absence() => {
                 base.health.ok(part);
-                tracing::info!(writer = %batch.writer.name, %error, "deleted meanwhile; state is read again");
+                tracing::info!(writer = %batch.writer.name, %error, "an agent or module was deleted concurrently; reloading state");
                 return Wrote::Stale;
             }
             Err(CommitError::NotDone(StoreError::PartlyKnown)) => {
@@ -68,7 +70,7 @@ async fn commit(base: &Base, part: &'static str, batch: &Batch) -> Wrote {
                 base.health.ok(part);
                 base.health.count_write_error();
                 tracing::error!(writer = %batch.writer.name, reports = batch.reports.len(), %error,
-                    "the database refuses a batch for what is in it");
+                    "the database rejected the content of a batch");
                 return Wrote::Refused(error.to_string());
             }
             Err(CommitError::Unknown(error) | CommitError::NotDone(error)) => {
@@ -80,15 +82,15 @@ async fn commit(base: &Base, part: &'static str, batch: &Batch) -> Wrote {
     }
 }
 
-/// A batch on its way.
+/// A batch queued for writing.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) sealed: Sealed,
-    /// Comes back with the outcome.
+    /// Returned to the lane with the outcome.
     pub(super) ticket: Ticket,
 }
 
-/// Starts the writer of a lane; it ends with the session. One batch waits at most.
+/// Starts a lane's writer task, which ends with the session. At most one batch can be queued.
 pub(super) fn start(
     base: Arc<Base>,
     (spool, crashes): (Spool, Arc<Crashes>),
@@ -101,12 +103,13 @@ pub(super) fn start(
         let mut bad_files = BadFiles::default();
         while let Some(Job { mut sealed, ticket }) = jobs.recv().await {
             if !sealed.again.is_empty() {
-                // All earlier batches stand, so that what is stored in a second is known for sure.
+                // All earlier batches are committed, so the query sees every row stored in these seconds.
                 let ask = async || base.store.next_ordinals(&sealed.again).await;
                 let next = asked(&base, "ordinals", ask).await;
                 sealed.follow(&next);
             }
-            // Without a report, nothing would make an added event count once.
+            // Only a report key makes the batch idempotent. Without one, a retry could store the added event
+            // twice.
             if !sealed.batch.reports.is_empty() {
                 sealed.batch.events.extend(bad_files.save(&base, &spool, &ticket.finish).await);
             }
@@ -123,8 +126,8 @@ pub(super) fn start(
     queue
 }
 
-/// The samples are committed: their files may go. Waited for, so that what is done is done before the next batch; a fault
-/// leaves the file, whose key is known.
+/// Removes the spool entries of a committed batch, and waits for that so that it finishes before the next
+/// batch. An entry that remains after an error is later skipped as a duplicate.
 async fn finish(spool: &Spool, ticket: &Ticket) {
     if ticket.finish.is_empty() {
         return;
@@ -132,6 +135,6 @@ async fn finish(spool: &Spool, ticket: &Ticket) {
     let (spool, finish) = (spool.clone(), ticket.finish.clone());
     let gone = tokio::task::spawn_blocking(move || Finish::apply_all(finish, &spool));
     if gone.await.is_err() {
-        tracing::error!("finishing spooled files ended by a panic");
+        tracing::error!("panic while removing processed reports from the spool");
     }
 }

@@ -1,4 +1,5 @@
-//! What the judge has people told, whoever acknowledges meanwhile.
+//! Tests of the notifications that the data server queues, including acknowledgements, safe mode and compound
+//! alerts.
 
 use crate::data::Setting;
 use crate::fake::{number, until};
@@ -15,7 +16,7 @@ fn wanted(list: &[(&str, &str)]) -> Wanted {
     list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-/// A rule that tells of what is critical at once.
+/// Creates a channel and a rule that notifies it as soon as a module is critical.
 async fn rule(store: &Store, operator: &Writer, now: i64) {
     store.register(operator).await.unwrap();
     let way = PutWay { name: "Kim".into(), wanted: wanted(&[("to", "kim@example.org")]) };
@@ -25,7 +26,7 @@ async fn rule(store: &Store, operator: &Writer, now: i64) {
 }
 
 impl Setting {
-    /// A file of this agent comes, and is taken in.
+    /// Spools a report from this agent and waits until it is processed.
     async fn report(&mut self, agent: &str, modules: &str) {
         let file = format!(
             "<agent_data agent_name='{agent}' interval='300' timestamp='AUTO'>{modules}</agent_data>"
@@ -59,18 +60,18 @@ async fn an_acknowledgement_that_ends_tells_anew_and_the_end_is_told_once() {
     let acknowledge =
         |until| Acknowledge { modules: vec![module], user: "kim".into(), until, ..Acknowledge::default() };
 
-    // Neither needs a further sample.
+    // Neither a snooze expiry nor an unacknowledgement needs a new sample to notify again.
     store.ordered(&operator, &acknowledge(now() + 2), now()).await.unwrap();
-    until("the snooze expires", async || number(&setting.db, TOLD).await == 2).await;
+    until("the notification after the snooze", async || number(&setting.db, TOLD).await == 2).await;
     store.ordered(&operator, &acknowledge(0), now()).await.unwrap();
     store.ordered(&operator, &HandBack(vec![module]), now()).await.unwrap();
-    until("it is unacknowledged", async || number(&setting.db, TOLD).await == 3).await;
+    until("the notification after the unacknowledgement", async || number(&setting.db, TOLD).await == 3).await;
 
     setting.disk(10).await;
     setting.disk(11).await;
     let rows = "SELECT kind, times_fired, reference=MIN(reference) OVER () FROM tmessage ORDER BY id";
     let rows = setting.db.rows(rows).await.unwrap();
-    assert_eq!(rows, ["fired|1|1", "fired|2|1", "fired|3|1", "recovered|3|1"], "one trouble, one name");
+    assert_eq!(rows, ["fired|1|1", "fired|2|1", "fired|3|1", "recovered|3|1"], "all notifications of one problem share its reference");
     stop.cancel();
     server.await.unwrap();
 }
@@ -98,11 +99,11 @@ async fn while_the_safe_module_is_critical_the_others_are_not_judged() {
     let odd = store.ordered(&operator, &safe("lnk"), now).await.unwrap_err().to_string();
     assert!(odd.contains("has no module \"lnk\""), "{odd}");
     store.ordered(&operator, &safe("Link"), now).await.unwrap();
-    // The judge reads what operators do once a second.
+    // The data server needs up to a second to see operator changes.
     let begin = Instant::now();
     let mut value = 6;
     while send(0, value).await == format!("{value}.00000") {
-        assert!(begin.elapsed() < Duration::from_secs(20), "it is never stopped");
+        assert!(begin.elapsed() < Duration::from_secs(20), "safe mode never paused the module");
         value += 1;
     }
     let stopped = send(0, 77).await;
@@ -112,7 +113,7 @@ async fn while_the_safe_module_is_critical_the_others_are_not_judged() {
     let paused: Vec<_> =
         paused.iter().map(|one| (one.module.as_str(), one.status_name(), one.held.as_str())).collect();
     assert_eq!(paused, [("link", "critical", ""), ("load", "unknown", "safe mode")]);
-    assert_eq!(send(1, 78).await, "78.00000", "the link is looked at first, wherever it stands");
+    assert_eq!(send(1, 78).await, "78.00000", "the safe-mode module is evaluated first, regardless of its position in the report");
     stop.cancel();
     server.await.unwrap();
 }
@@ -134,7 +135,7 @@ impl Setting {
     async fn offline_is(&self, data: &str) {
         let sql = "SELECT s.data FROM tagent_status s JOIN tagent_module m USING (id_agent_module) \
             WHERE m.name='Office offline'";
-        let what = format!("its value is {data}");
+        let what = format!("the value {data}");
         until(&what, async || self.db.rows(sql).await.unwrap()[0].starts_with(data)).await;
     }
 }
@@ -157,7 +158,7 @@ async fn a_compound_alert_fires_while_its_modules_say_so() {
     store.ordered(&operator, &offline(when), now()).await.unwrap();
     let told = "SELECT COUNT(*) FROM tmessage m JOIN tagent_module t USING (id_agent_module) WHERE t.name='Office offline' \
         AND m.kind='fired'";
-    // `not generator`: it works, so `not` holds.
+    // The generator is healthy, so `not generator` is true.
     setting.offline_is("0").await;
     store.ordered(&operator, &offline("line on east and line on west or generator"), now()).await.unwrap();
     setting.offline_is("1").await;
@@ -169,13 +170,13 @@ async fn a_compound_alert_fires_while_its_modules_say_so() {
     setting.lines("west", 1, 0).await;
     setting.lines("east", 1, 0).await;
     setting.offline_is("0").await;
-    assert_eq!(number(&setting.db, told).await, 3, "people are told of it as of any module");
+    assert_eq!(number(&setting.db, told).await, 3, "a compound alert notifies like any other module");
 
-    // What it looks at is gone: it says so, and nothing else any more.
+    // After an input module is deleted, the compound alert reports an error and produces no more values.
     let west = store.agent("west", 0).await.unwrap().unwrap().agent.id;
     store.ordered(&operator, &DeleteAgent(west), now()).await.unwrap();
     let why = "SELECT COUNT(*) FROM tmodule_state WHERE last_error LIKE '%was deleted%'";
-    until("it says why it cannot be judged", async || number(&setting.db, why).await == 1).await;
+    until("the error about the deleted input module", async || number(&setting.db, why).await == 1).await;
     stop.cancel();
     server.await.unwrap();
 }
@@ -195,11 +196,11 @@ async fn a_rule_on_an_aggregate_fires_and_resolves_after_the_samples_are_stored(
     };
     setting.report("web-1", &errors(6)).await;
     setting.report("web-1", &errors(7)).await;
-    until("the sum is 13", async || number(&setting.db, TOLD).await == 1).await;
+    until("the trigger for a sum of 13", async || number(&setting.db, TOLD).await == 1).await;
     let trigger = "SELECT JSON_VALUE(news, '$.condition'), JSON_VALUE(news, '$.data') FROM tmessage";
     assert_eq!(setting.db.rows(trigger).await.unwrap(), ["sum of last 1 h above 10|7.00000"]);
     setting.report("web-1", &errors(-5)).await;
-    until("the sum is 8", async || {
+    until("the resolve for a sum of 8", async || {
         number(&setting.db, "SELECT COUNT(*) FROM tmessage WHERE kind='recovered'").await == 1
     })
     .await;
@@ -207,7 +208,7 @@ async fn a_rule_on_an_aggregate_fires_and_resolves_after_the_samples_are_stored(
     server.await.unwrap();
 }
 
-/// The counterpart of the simulated property test, with the real database, deletions, and a data server that is replaced.
+/// The counterpart of the simulated property test, with a real database, deletions and data server restarts.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_random_changes_exactly_the_critical_modules_have_an_unresolved_trigger() {
     const UNRESOLVED: &str = "SELECT DISTINCT f.id_agent_module FROM tmessage f WHERE f.kind='fired' AND NOT EXISTS (SELECT 1 \
@@ -265,7 +266,7 @@ async fn after_random_changes_exactly_the_critical_modules_have_an_unresolved_tr
             }
         }
         store.ordered(&operator, &EndDowntime(downtime), now()).await.unwrap();
-        until("the outbox follows the state", async || {
+        until("an outbox that matches the module states", async || {
             store.resolve_orphaned_alerts(&worker, now() * 1000).await.unwrap();
             setting.db.rows(UNRESOLVED).await.unwrap() == setting.db.rows(CRITICAL).await.unwrap()
         })

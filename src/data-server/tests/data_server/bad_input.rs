@@ -1,4 +1,4 @@
-//! Limits on new agents and modules, quarantine, and the `bad/` folder.
+//! Tests of the limits on new agents and modules, of quarantine, and of the `bad/` directory.
 
 use crate::data::Setting;
 use crate::expensive_reports::report;
@@ -49,7 +49,7 @@ async fn modules_above_the_limit_are_not_created_and_existing_ones_keep_working(
     let (server, stop) = setting.start();
     setting.send("large", &modules(0..8, 2));
     setting.drained().await;
-    assert_eq!(setting.bad_files(), Vec::<String>::new(), "it has no new modules");
+    assert_eq!(setting.bad_files(), Vec::<String>::new(), "a report without new modules is accepted");
     setting.send("large", &modules(0..9, 3));
     setting.send("new", &modules(0..7, 3));
     setting.drained().await;
@@ -57,11 +57,11 @@ async fn modules_above_the_limit_are_not_created_and_existing_ones_keep_working(
                    GROUP BY 1 ORDER BY 1";
     assert_eq!(setting.db.rows(current).await.unwrap(), ["large|8|8", "new|5|5"]);
     assert_eq!(setting.bad_files().len(), 2);
-    assert_eq!(setting.events("refused%limit of 5 modules").await.len(), 2);
-    until("both hits", async || setting.limit_hits(0).await == [LimitKind::Modules; 2]).await;
+    assert_eq!(setting.events("rejected%limit of 5 modules").await.len(), 2);
+    until("both limit hits", async || setting.limit_hits(0).await == [LimitKind::Modules; 2]).await;
     assert_eq!(setting.limit_hits(700).await, [], "a hit expires after two intervals");
     setting.set("max_modules_per_agent", 9).await;
-    assert_eq!(setting.limit_hits(0).await, [], "or when the limit is raised");
+    assert_eq!(setting.limit_hits(0).await, [], "a hit expires when the limit is raised");
     stop.cancel();
     server.await.unwrap();
 }
@@ -96,11 +96,11 @@ async fn agents_above_the_hourly_limit_go_to_bad_with_few_events_and_no_silent_l
     assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tagent_status WHERE data=2").await, 2);
     assert_eq!(setting.bad_files().len(), 1_000);
     assert!(!setting.events("oldest files deleted").await.is_empty());
-    let single = setting.events("Data file%max_new_agents_per_hour").await.len() as i64;
+    let single = setting.events("Report%max_new_agents_per_hour").await.len() as i64;
     assert!((1..=40).contains(&single), "{single} events");
     let summarized = "SELECT COALESCE(SUM(REGEXP_SUBSTR(event, '(?<=: )[0-9]+')), 0) FROM tevent \
                       WHERE event LIKE 'Further reports%'";
-    until("a summary of the rest", async || single + number(&setting.db, summarized).await == SENT - LIMIT)
+    until("a summary event for the remaining reports", async || single + number(&setting.db, summarized).await == SENT - LIMIT)
         .await;
     assert_eq!(setting.limit_hits(0).await, [LimitKind::NewAgents]);
     // An hour later.
@@ -112,7 +112,8 @@ async fn agents_above_the_hourly_limit_go_to_bad_with_few_events_and_no_silent_l
     server.await.unwrap();
 }
 
-/// Leaves what a data server leaves when it dies while it evaluates the report with this key.
+/// Writes the marker file that a data server leaves behind if it crashes while evaluating the report with
+/// this key.
 fn leave_crash(node: &NodeAgent, key: &str) -> PathBuf {
     let byte = |at: usize| u8::from_str_radix(&key[2 * at..2 * at + 2], 16).unwrap();
     let marker = node.socket.with_file_name("judge").join("reports-in-progress");
@@ -129,7 +130,7 @@ async fn a_report_is_quarantined_after_crashes_on_two_nodes_but_not_after_one() 
         let content = report(agent, time, &modules(0..1, 1));
         setting.accept(&format!("{agent}.1.data"), content.as_bytes()).key
     });
-    // The other node owns no shard by the time that it restarts.
+    // The other node owns no shards when it restarts.
     let (other, spool) = (NodeAgent::serve_on(OTHER, setting.db.endpoint()), tempfile::tempdir().unwrap());
     for (crashes, key) in (1..).zip([&poison, &unlucky]) {
         leave_crash(&other, key);
@@ -137,7 +138,7 @@ async fn a_report_is_quarantined_after_crashes_on_two_nodes_but_not_after_one() 
         let config =
             DataConfig { socket: other.socket.clone(), spool: spool.path().to_owned(), run_list: true };
         let server = tokio::spawn(data::run(config, stop.clone()));
-        until("the crash", async || {
+        until("the crash record", async || {
             number(&setting.db, "SELECT COUNT(*) FROM treport_crash").await == crashes
         })
         .await;
@@ -149,9 +150,9 @@ async fn a_report_is_quarantined_after_crashes_on_two_nodes_but_not_after_one() 
     setting.drained().await;
     assert_eq!(setting.bad_files(), ["poison.1.data"]);
     let events = setting.events("quarantined").await;
-    assert!(events.len() == 1 && events[0].contains("of agent 'poison'"), "{events:?}");
+    assert!(events.len() == 1 && events[0].contains("(agent 'poison')"), "{events:?}");
     assert_eq!(setting.db.rows("SELECT name FROM tagent ORDER BY 1").await.unwrap(), ["innocent", "unlucky"]);
     stop.cancel();
     server.await.unwrap();
-    assert!(std::fs::read(marker).unwrap().iter().all(|byte| *byte == 0), "nothing is in progress");
+    assert!(std::fs::read(marker).unwrap().iter().all(|byte| *byte == 0), "no report is marked as in progress");
 }

@@ -1,4 +1,4 @@
-//! What an operator changes counts at once, for files and checks alike.
+//! Tests that operator changes take effect immediately, for both report-fed modules and checks.
 
 use crate::data::Setting;
 use crate::fake::{NodeAgent, number, until};
@@ -8,7 +8,7 @@ use elpis_store::testdb::TestDb;
 use elpis_store::{Change, NewCheck, SetAgents, SetModules, Store, Writer};
 use std::time::{Duration, Instant};
 
-/// From an order to the new state.
+/// Maximum time from a command to the new module state.
 const BAR: Duration = Duration::from_secs(2);
 
 fn operator() -> Writer {
@@ -24,7 +24,7 @@ async fn set(store: &Store, module: ModuleId, list: &[(&str, &str)]) {
     store.ordered(&operator(), &order, 0).await.unwrap();
 }
 
-/// Orders a limit and waits for the state; takes the time.
+/// Sets the critical threshold and asserts that the module reaches `status` in time.
 async fn becomes(db: &TestDb, store: &Store, module: ModuleId, critical: &str, status: i64) {
     let begin = Instant::now();
     set(store, module, &[("critical", critical)]).await;
@@ -63,7 +63,7 @@ async fn limits_of_a_file_s_module_count_at_once_and_what_an_operator_set_stays(
     let seen = "SELECT CONCAT(m.description, ' ', m.module_interval, ' ', a.`interval`) FROM tagent_module m JOIN tagent a \
         USING (id_agent)";
     assert_eq!(setting.db.rows(seen).await.unwrap(), ["mine 60 120"]);
-    // Its files say otherwise each time, also to a server that has just been started.
+    // The overrides survive reports with different values, even after a restart.
     stop.cancel();
     server.await.unwrap();
     let (server, stop) = setting.start();
@@ -71,9 +71,9 @@ async fn limits_of_a_file_s_module_count_at_once_and_what_an_operator_set_stays(
     setting.drained().await;
     until("the value", async || number(&setting.db, "SELECT data+0 FROM tagent_status").await == 6).await;
     assert_eq!(setting.db.rows(seen).await.unwrap(), ["mine 60 120"]);
-    // Given back, the next file decides again.
+    // Once the override is removed, the next report sets the description again.
     set(&store, module, &[("description", "file")]).await;
-    until("the file's own description", async || {
+    until("the description from the report", async || {
         setting.accept(&format!("web.{}.data", setting.now_ms), file(6).as_bytes());
         setting.drained().await;
         setting.db.rows(seen).await.unwrap() == ["of its file 60 120"]
@@ -107,8 +107,8 @@ async fn limits_of_a_check_count_at_once() {
     let node = NodeAgent::start(&db);
     let servers = Servers::start(&node);
     store.ordered(&operator(), &elpis_store::RunCheck(module), 0).await.unwrap();
-    until("its first value", async || number(&db, "SELECT data+0 FROM tagent_status").await == 42).await;
-    // Its next run is minutes away.
+    until("the check's first value", async || number(&db, "SELECT data+0 FROM tagent_status").await == 42).await;
+    // The check's next run is minutes away, so the new state cannot come from a new sample.
     becomes(&db, &store, module, "40..", 1).await;
     becomes(&db, &store, module, "50..", 0).await;
     servers.stop().await;

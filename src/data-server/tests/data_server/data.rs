@@ -1,4 +1,4 @@
-//! Files from the spool to rows, once, in order, whatever is delivered again.
+//! Tests that spooled reports are stored exactly once and in order, even when they are delivered again.
 
 use crate::fake::{ME, NodeAgent, number, until};
 use elpis_data_server::{Ended, data};
@@ -25,7 +25,7 @@ pub(crate) struct Setting {
     pub(crate) node: std::sync::Arc<NodeAgent>,
     pub(crate) intake: Intake,
     pub(crate) folder: tempfile::TempDir,
-    /// When the last file came.
+    /// Receive time of the last report, in Unix milliseconds.
     pub(crate) now_ms: i64,
 }
 
@@ -54,7 +54,8 @@ impl Setting {
         self.intake.accept(name, content, shard, self.now_ms).unwrap().header().clone()
     }
 
-    /// Waits until no entry waits, then deletes what was handed over, as the tentacle server does.
+    /// Waits until the spool has no pending entries, then deletes the processed ones, as the Tentacle server
+    /// does.
     pub(crate) async fn drained(&self) {
         let spool = self.intake.spool();
         until("an empty spool", async || {
@@ -112,7 +113,7 @@ async fn files_become_samples_once_and_in_order() {
     assert_eq!(number(db, "SELECT COUNT(*) FROM tagent_module").await, 12);
     assert_eq!(number(db, "SELECT COUNT(*) FROM tevent WHERE event_type='new_agent'").await, 3);
     assert_eq!(number(db, "SELECT COUNT(*) FROM treport_done").await, 60);
-    // Taken in order, a counter that grows never resets: 19 rates each, all different.
+    // If reports are processed in order, the growing counter never resets: each agent has 19 distinct rates.
     let rates =
         "SELECT COUNT(*) FROM tagent_data d JOIN tagent_module m USING (id_agent_module) WHERE m.name='in'";
     assert_eq!(number(db, rates).await, 3 * 19);
@@ -120,12 +121,14 @@ async fn files_become_samples_once_and_in_order() {
                  WHERE m.name='twice' AND d.n=1";
     assert_eq!(number(db, twice).await, 3 * 20);
     assert_eq!(number(db, "SELECT COUNT(*) FROM tagent_data_string").await, 3);
-    // k % 10 is 9 at the end: critical, after one going up in the middle and one back.
+    // k % 10 ends at 9, so each agent ends up critical, after becoming critical and recovering once in the
+    // middle.
     assert_eq!(number(db, "SELECT SUM(critical_count) FROM tagent_count").await, 3);
     assert_eq!(number(db, "SELECT COUNT(*) FROM tevent WHERE event_type='going_up_critical'").await, 6);
     let before = setting.dump().await;
 
-    // Again by the sender (new ids), and the other copy (another receiver's id).
+    // Redeliver the reports: first from the sender (new entry ids), then as replicated copies (another
+    // receiver id).
     for (name, content) in &files {
         setting.accept(name, content.as_bytes());
     }
@@ -137,7 +140,7 @@ async fn files_become_samples_once_and_in_order() {
     setting.drained().await;
     assert_eq!(setting.dump().await, before);
 
-    // Restarted, and again: still nothing new.
+    // Redelivery after a restart changes nothing either.
     stop.cancel();
     assert_eq!(server.await.unwrap(), Ended::Stopped);
     let (server, stop) = setting.start();
@@ -171,7 +174,7 @@ async fn a_bad_file_is_set_aside_and_the_rest_goes_on() {
     let mut setting = Setting::new().await;
     setting.accept("delta.1.data", file("delta", setting.now_ms / 1000, 1).as_bytes());
     setting.accept("delta.2.data", b"<agent_data agent_name='delta'><module>");
-    // Named after one agent, written by another: it belongs to another shard.
+    // The file name and the content specify different agents, so the report belongs to another shard.
     setting.accept("delta.3.data", file("epsilon", setting.now_ms / 1000, 1).as_bytes());
     setting.accept("delta.4.data", file("delta", setting.now_ms / 1000, 2).as_bytes());
     let (server, stop) = setting.start();
@@ -188,7 +191,7 @@ async fn a_bad_file_is_set_aside_and_the_rest_goes_on() {
     assert!(events[0].contains("delta.2.data"), "{events:?}");
     assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM treport_done").await, 3);
 
-    // The same bad file again is known: no second event.
+    // The same invalid report is detected as a duplicate and raises no second event.
     setting.accept("delta.2.data", b"<agent_data agent_name='delta'><module>");
     setting.drained().await;
     assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tevent WHERE event_type='error'").await, 1);
@@ -206,7 +209,8 @@ async fn every_sample_file_leaves_the_spool() {
     let mut keys = Vec::new();
     for path in &names {
         let name = path.file_name().unwrap().to_str().unwrap();
-        // Filed under the shard of the agent inside, where there is one, as an agent would name it.
+        // Spool the report under the shard of the agent in its content, if any, as the agent's own file name
+        // would.
         let content = std::fs::read(path).unwrap();
         let limits = elpis_agentxml::Limits::default();
         let report = elpis_agentxml::read(&content, &limits);
@@ -238,7 +242,7 @@ async fn a_shard_is_given_away_after_its_last_commit() {
     setting.accept("zeta.2.data", file("zeta", setting.now_ms / 1000, 2).as_bytes());
     tokio::time::sleep(std::time::Duration::from_millis(600)).await;
     assert!(setting.intake.spool().has_work(shard));
-    // Back, but the other nodes have not been asked for this epoch yet.
+    // The shard returns, but the other nodes' copies have not been fetched for this epoch yet.
     setting.node.give_back(shard);
     tokio::time::sleep(std::time::Duration::from_millis(600)).await;
     assert!(setting.intake.spool().has_work(shard));
@@ -260,15 +264,15 @@ async fn a_file_that_waits_for_stored_samples_stays_when_its_shard_leaves() {
     }
     let (server, stop) = setting.start();
     setting.drained().await;
-    // What its late samples join cannot be read yet.
+    // Block the query for the stored series that the late samples need.
     let lock = setting.db.locked("tagent_data").await.unwrap();
     setting.accept("zeta.2.data", file("zeta", begin + 120, 2).as_bytes());
     let waits = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
-    until("the question", async || number(&setting.db, waits).await > 0).await;
+    until("the blocked query", async || number(&setting.db, waits).await > 0).await;
     let shard = Shard::of_agent("zeta").number();
     setting.node.take_away(shard).await;
     drop(lock);
-    until("the answer", async || number(&setting.db, waits).await == 0).await;
+    until("the end of the blocked query", async || number(&setting.db, waits).await == 0).await;
     setting.node.give_back(shard);
     let mut marks = setting.intake.spool().readiness();
     marks.insert(shard, 3);
@@ -297,7 +301,7 @@ async fn a_file_that_the_database_refuses_is_set_aside_and_the_others_are_stored
             setting.accept(&format!("{agent}.{k}.data"), content.as_bytes());
         }
     }
-    // As a column too short for a value would do.
+    // Simulate a column that is too short for the value.
     let refuse = "CREATE TRIGGER refuse BEFORE INSERT ON tagent_data_string FOR EACH ROW \
         IF NEW.data='poison' THEN SIGNAL SQLSTATE '22001' SET MESSAGE_TEXT='too long'; END IF";
     setting.db.execute(refuse).await.unwrap();
@@ -323,13 +327,13 @@ async fn new_agents_are_made_together_and_hold_up_nobody_else() {
     setting.accept("alpha.0.data", file("alpha", begin, 0).as_bytes());
     let (server, stop) = setting.start();
     setting.drained().await;
-    // A row for each new agent, with the time at which its statement began.
+    // Record each new agent with the start time of the statement that inserted it.
     setting.db.execute("CREATE TABLE made (name VARCHAR(255), at DATETIME(6))").await.unwrap();
     let note = "CREATE TRIGGER note BEFORE INSERT ON tagent FOR EACH ROW \
         IF NEW.name='poison' THEN SIGNAL SQLSTATE '22001' SET MESSAGE_TEXT='too long'; \
         ELSE INSERT INTO made VALUES (NEW.name, NOW(6)); END IF";
     setting.db.execute(note).await.unwrap();
-    // Until this lock goes, no agent can be made.
+    // No agent can be created until this lock is released.
     let lock = setting.db.locked("made").await.unwrap();
     for k in 1..3 {
         setting.now_ms = (begin + k * 60) * 1000;
@@ -352,7 +356,7 @@ async fn new_agents_are_made_together_and_hold_up_nobody_else() {
     assert_eq!(number(db, "SELECT COUNT(*) FROM tevent WHERE event_type='new_agent'").await, NEW + 1);
     let statements = number(db, "SELECT COUNT(DISTINCT at) FROM made").await;
     assert!(statements < 40, "{statements} statements for {NEW} agents");
-    // In the order of their files, a counter has grown.
+    // Each counter has increased, which shows that the reports were processed in order.
     let rates =
         "SELECT COUNT(*) FROM tagent_data d JOIN tagent_module m USING (id_agent_module) WHERE m.name='in'";
     assert_eq!(number(db, rates).await, NEW + 2);
@@ -372,7 +376,8 @@ async fn an_agent_that_was_deleted_in_this_moment_is_made_anew_by_its_next_file(
     setting.accept("alpha.1.data", file("alpha", begin, 1).as_bytes());
     let (server, stop) = setting.start();
     setting.drained().await;
-    // Nobody is told, as before the change is read; the file brings a module that is to be made.
+    // Delete the agent without a change record, as if the change had not been read yet. The next report has a
+    // new module.
     for table in ["tmodule_state", "tagent_contact", "tagent_count", "tagent_module", "tagent"] {
         setting.db.execute(&format!("DELETE FROM {table}")).await.unwrap();
     }
@@ -397,7 +402,7 @@ async fn a_first_file_keeps_its_time_when_another_server_made_its_agent() {
     server.await.unwrap();
     drop(samples);
     assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM treport_done").await, 0);
-    // As if it was made in the second in which the file came.
+    // Pretend that the agent was created in the same second in which the report arrived.
     setting.db.execute(&format!("UPDATE tagent SET last_contact={received}")).await.unwrap();
 
     let (server, stop) = setting.start();

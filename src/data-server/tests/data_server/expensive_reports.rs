@@ -1,4 +1,4 @@
-//! Reports that are expensive to evaluate delay neither the heartbeat nor other agents.
+//! Tests that reports that are expensive to evaluate delay neither the heartbeat nor other agents.
 
 use crate::data::Setting;
 use crate::fake::{number, until};
@@ -32,7 +32,7 @@ fn backtracking_list() -> String {
     )
 }
 
-/// A numeric module with one value for each of these times.
+/// Returns the XML of a numeric module with one value for each timestamp.
 fn timed_list(times: impl Iterator<Item = i64>) -> String {
     let value = |time| format!("<data><value>{time}</value><timestamp>{time}</timestamp></data>");
     let values: String = times.map(value).collect();
@@ -43,7 +43,7 @@ fn disk(name: &str, value: u32) -> String {
     format!("<module><name>{name}</name><data>{value}</data><min_critical>90</min_critical></module>")
 }
 
-/// Another agent in the shard of [`AGENT`].
+/// Returns the name of another agent in the same shard as [`AGENT`].
 fn neighbour() -> String {
     let mut names = (0..).map(|n| format!("neighbour-{n}"));
     names.find(|name| Shard::of_agent(name) == Shard::of_agent(AGENT)).unwrap()
@@ -103,7 +103,8 @@ async fn an_alert_in_the_same_shard_is_queued_within_five_seconds() {
         let beats = setting.node.beats.lock().unwrap().len() - beats;
         assert!(beats as u64 >= begin.elapsed().as_secs(), "round {round}: only {beats} heartbeats");
     }
-    // Ordinary patterns work; those over the limit leave their modules unknown, with the reason.
+    // Ordinary patterns work. Patterns that exceed the step limit leave their modules unknown, with the
+    // reason.
     assert_eq!(setting.states("word%").await, ["0|299", "1|1"]);
     assert_eq!(setting.states("log%").await, ["0|4000"]);
     assert_eq!(setting.states("list").await, ["3|1"]);

@@ -1,4 +1,4 @@
-//! A node agent that gives whatever lease and map the test sets.
+//! A fake node daemon that serves the lease and map that the test sets.
 
 use bytes::Bytes;
 use elpis_node_api::{
@@ -20,9 +20,9 @@ use tokio::sync::{mpsc, watch};
 
 type Body = BoxBody<Bytes, Infallible>;
 
-/// Id of the node that the servers under test run on.
+/// Id of the node on which the services under test run.
 pub(crate) const ME: u64 = 5;
-/// Another node, which the test plays.
+/// Id of a second node, simulated by the test.
 pub(crate) const OTHER: u64 = 6;
 
 pub(crate) struct NodeAgent {
@@ -49,19 +49,19 @@ impl hyper::body::Body for Lines {
 }
 
 impl NodeAgent {
-    /// Node 5, named n5, session 1; owns all shards in epoch 1.
+    /// Starts the daemon of node 5 (`n5`) in session 1. It owns all shards in epoch 1.
     pub(crate) fn start(db: &TestDb) -> Arc<NodeAgent> {
-        // What the servers say is shown when a test fails.
+        // Capture the services' logs, so that they are shown when a test fails.
         let _ = tracing_subscriber::fmt().with_test_writer().try_init();
         NodeAgent::serve(db.endpoint())
     }
 
-    /// The same for any database.
+    /// Like [`Self::start`], but for any database endpoint.
     pub(crate) fn serve(endpoint: Endpoint) -> Arc<NodeAgent> {
         NodeAgent::serve_on(ME, endpoint)
     }
 
-    /// The same as the agent of another node, which sees the same map.
+    /// Like [`Self::serve`], but as the daemon of node `me`, with the same map.
     pub(crate) fn serve_on(me: u64, endpoint: Endpoint) -> Arc<NodeAgent> {
         let dir = tempfile::tempdir().unwrap();
         let node = |name: &str| Node {
@@ -125,7 +125,7 @@ impl NodeAgent {
                 });
             }
         });
-        // A stream without lines for three seconds counts as dead.
+        // Send keepalives: a watch stream that is idle for three seconds is considered dead.
         let beating = agent.clone();
         tokio::spawn(async move {
             loop {
@@ -136,7 +136,7 @@ impl NodeAgent {
         agent
     }
 
-    /// Changes the map (as a new revision) or the lease.
+    /// Changes the map or the lease, and publishes a new map revision.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Map, &mut Lease)) {
         self.frame.send_modify(|frame| {
             let map = frame.map.as_mut().unwrap();
@@ -145,7 +145,8 @@ impl NodeAgent {
         });
     }
 
-    /// A planned move of a shard away from here: ordered, acknowledged, done.
+    /// Performs a planned move of a shard to the other node: requests it, waits for the release, and
+    /// completes it.
     pub(crate) async fn take_away(&self, shard: u16) {
         let epoch = self.frame.borrow().map.as_ref().unwrap().shards[usize::from(shard)].epoch + 1;
         self.change(|map, _| map.moves = vec![Move { shard, from: ME, to: OTHER, epoch }]);
@@ -156,7 +157,7 @@ impl NodeAgent {
         });
     }
 
-    /// The shard is ours again.
+    /// Assigns the shard back to this node in a new epoch.
     pub(crate) fn give_back(&self, shard: u16) {
         self.change(|map, _| {
             let owner = &mut map.shards[usize::from(shard)];
@@ -212,16 +213,16 @@ async fn handle(agent: Arc<NodeAgent>, request: Request<Incoming>) -> Result<Res
     })
 }
 
-/// Waits for a condition, 20 seconds at most.
+/// Waits up to 20 seconds for a condition.
 pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     while !holds().await {
-        assert!(tokio::time::Instant::now() < deadline, "{what} did not come within 20 s");
+        assert!(tokio::time::Instant::now() < deadline, "timed out after 20 s waiting for {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// One number from the database.
+/// Runs a query that returns a single number.
 pub(crate) async fn number(db: &TestDb, sql: &str) -> i64 {
     db.rows(sql).await.unwrap()[0].parse().unwrap_or(0)
 }

@@ -1,5 +1,5 @@
-//! Data server and network server against a real database and a fake node agent.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step ends the test
+//! Integration tests of the data server and the network server, with a real database and a fake node daemon.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step should fail the test
 
 mod alerts;
 mod bad_input;

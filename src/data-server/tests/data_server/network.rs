@@ -1,4 +1,4 @@
-//! A TCP check from schedule to ledger, through handovers and a fence.
+//! Tests of a TCP check from scheduling to run history, across handovers and fencing.
 
 use crate::fake::{ME, NodeAgent, OTHER, number, until};
 use elpis_data_server::{Ended, data};
@@ -19,7 +19,7 @@ fn operator() -> Writer {
     Writer { name: "n5/console".into(), session: 1, incarnation: 1 }
 }
 
-/// An agent on loopback with one TCP check.
+/// Creates an agent on the loopback address with one TCP check.
 async fn tcp_check(store: &Store, port: u16, interval_s: u32) -> (Agent, ModuleId) {
     store.register(&operator()).await.unwrap();
     let agent =
@@ -33,7 +33,7 @@ async fn tcp_check(store: &Store, port: u16, interval_s: u32) -> (Agent, ModuleI
     (created.agent, made[0].id)
 }
 
-/// The servers of a node: one judges, one checks.
+/// The data server and the network server of one node.
 pub(crate) struct Servers {
     data: JoinHandle<Ended>,
     network: JoinHandle<Result<(), LinkError>>,
@@ -60,7 +60,8 @@ impl Servers {
     }
 }
 
-/// With a slot each second there are never more executions than seconds between the first and the last slot.
+/// Asserts that no slot ran twice: with one slot per second, the executions cannot outnumber the seconds from
+/// the first slot to the last.
 async fn assert_no_slot_twice(db: &TestDb) {
     let seconds = "SELECT MAX(last_slot) - MIN(first_slot) + 1 FROM trun_ledger WHERE executions > 0";
     assert!(number(db, EXECUTIONS).await <= number(db, seconds).await);
@@ -75,7 +76,7 @@ async fn a_check_runs_once_a_slot_through_handovers_and_a_raised_session() {
     let node = NodeAgent::start(&db);
     let servers = Servers::start(&node);
 
-    // Rows, state, contact, ledger.
+    // The check writes samples, state, the last contact and the run history.
     until("three executions", async || number(&db, EXECUTIONS).await >= 3).await;
     let rows =
         db.rows(&format!("SELECT data FROM tagent_data WHERE id_agent_module={module}")).await.unwrap();
@@ -86,12 +87,13 @@ async fn a_check_runs_once_a_slot_through_handovers_and_a_raised_session() {
     );
     assert_eq!(db.rows(&status).await.unwrap(), ["0|n5|1|1"]);
     assert_eq!(number(&db, "SELECT last_contact > 0 FROM tagent").await, 1);
-    until("a heartbeat that says stored", async || {
+    until("a heartbeat that reports a commit", async || {
         node.beats.lock().unwrap().iter().any(|beat| beat.stored_ms > 0 && beat.stored_revision >= 10)
     })
     .await;
 
-    // Away and back: nothing runs meanwhile, the next epoch goes on after the last slot.
+    // Move the shard away and back. No check runs in between, and the next epoch continues after the last
+    // slot.
     let shard = agent.shard().number();
     node.take_away(shard).await;
     let before = number(&db, EXECUTIONS).await;
@@ -100,7 +102,7 @@ async fn a_check_runs_once_a_slot_through_handovers_and_a_raised_session() {
     node.give_back(shard);
     until("executions in the new epoch", async || number(&db, EXECUTIONS).await >= before + 2).await;
 
-    // Somebody took over: the fence is raised before this process knows.
+    // Simulate a takeover: the fence is raised before this process learns of it.
     store.raise(&[("n5/data-server".into(), 2)]).await.unwrap();
     let before = number(&db, EXECUTIONS).await;
     tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
@@ -116,13 +118,13 @@ async fn a_check_runs_once_a_slot_through_handovers_and_a_raised_session() {
     })
     .await;
 
-    // The target goes: an event, and the state is critical.
+    // When the target goes down, the module becomes critical and raises an event.
     drop(listener);
     until("the critical event", async || {
         number(&db, "SELECT COUNT(*) FROM tevent WHERE event_type='going_up_critical'").await == 1
     })
     .await;
-    until("the counter", async || number(&db, "SELECT critical_count FROM tagent_count").await == 1).await;
+    until("the agent's critical count", async || number(&db, "SELECT critical_count FROM tagent_count").await == 1).await;
 
     servers.stop().await;
     assert_no_slot_twice(&db).await;
@@ -138,7 +140,7 @@ async fn a_person_s_wish_is_done_within_two_seconds() {
     let servers = Servers::start(&node);
     until("the fence row", async || number(&db, "SELECT COUNT(*) FROM cluster_fence").await > 0).await;
 
-    // Made while the server runs: its first slot is overdue.
+    // A check created while the server is running starts immediately, because its first slot is overdue.
     let (agent, module) = tcp_check(&store, port, 86_400).await;
     until("the first execution", async || number(&db, EXECUTIONS).await == 1).await;
 
@@ -162,7 +164,7 @@ async fn a_person_s_wish_is_done_within_two_seconds() {
     servers.stop().await;
 }
 
-/// Its account's password is another one by then, for instance.
+/// This happens, for example, when the account's password has changed in the meantime.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_registers_but_cannot_be_read_is_left_when_another_one_is_named() {
     let (first, second) = (TestDb::fresh().await.unwrap(), TestDb::fresh().await.unwrap());
@@ -176,11 +178,12 @@ async fn a_database_that_registers_but_cannot_be_read_is_left_when_another_one_i
         let database = map.database.as_mut().unwrap();
         (database.epoch, database.url, database.user) = (database.epoch + 1, endpoint.url, endpoint.user);
     });
-    until("the fence row of the other one", async || number(&second, ROWS).await > 0).await;
+    until("the fence row in the second database", async || number(&second, ROWS).await > 0).await;
     servers.stop().await;
 }
 
-/// One node takes files and judges, another one runs the checks; each is named for what it does.
+/// One node owns the shard and evaluates, while another runs the checks. The status and the run history name
+/// the node that ran them.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_node_runs_the_checks_and_is_named() {
     let db = TestDb::fresh().await.unwrap();
@@ -192,7 +195,7 @@ async fn another_node_runs_the_checks_and_is_named() {
     judges.change(|map, _| map.probers = mine.into());
     probes.change(|map, _| {
         map.probers = mine.into();
-        // It needs none.
+        // The prober needs no database.
         map.database = None;
     });
     let relay = relay_beside(&probes.socket);

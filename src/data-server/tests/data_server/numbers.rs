@@ -1,9 +1,9 @@
-//! A source as small as one can be: a file of numbers, a line each: agent, module, value.
+//! A minimal source. It reads a file in which each line has an agent, a module and a value.
 
 use elpis_source_api::{Judge, Named};
 use std::path::Path;
 
-/// Delivers them all, and ends when they stand.
+/// Delivers all values and returns once they are committed.
 pub(crate) async fn run(mut judge: Judge, file: &Path, now: i64) {
     for line in std::fs::read_to_string(file).unwrap().lines() {
         let [agent, module, value] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };

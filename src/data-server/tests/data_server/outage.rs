@@ -1,15 +1,16 @@
-//! An agent that kept its files for six hours leaves the same curves and states as one that was never cut off.
+//! Tests that an agent that buffered its reports for six hours ends up with the same time series and states
+//! as one that was never disconnected.
 
 use crate::data::Setting;
 use crate::fake::number;
 use std::collections::BTreeMap;
 
 const INTERVAL_S: i64 = 300;
-/// Six hours, with an hour before them.
+/// Number of reports: one hour before the outage, and six hours during it.
 const FILES: i64 = 84;
 const CUT: i64 = 12;
 
-/// What the k-th file of an agent says.
+/// Returns an agent's k-th report.
 fn file(agent: &str, begin: i64, k: i64) -> String {
     let at = begin + k * INTERVAL_S;
     let load = [10, 10, 10, 95, 95, 20, 10][usize::try_from(k / 3 % 7).unwrap()];
@@ -36,7 +37,7 @@ fn deliver(setting: &mut Setting, agent: &str, begin: i64, k: i64, arrives: i64)
     setting.accept(&format!("{agent}.{k}.data"), file(agent, begin, k).as_bytes());
 }
 
-/// What a graph draws at each interval: the last value up to then.
+/// Returns the value that a graph shows at each interval: the last value up to that time.
 async fn curves(setting: &Setting, agent: &str, begin: i64) -> BTreeMap<String, Vec<String>> {
     let mut stored: BTreeMap<String, Vec<(i64, String)>> = BTreeMap::new();
     for (table, value) in [("tagent_data", "ROUND(d.data, 6)"), ("tagent_data_string", "d.data")] {
@@ -71,7 +72,8 @@ async fn buffered_files_leave_the_curves_of_files_in_time() {
     let begin = jiff::Timestamp::now().as_second() - FILES * INTERVAL_S;
     setting.now_ms = begin * 1000;
     let (server, stop) = setting.start();
-    // As agents empty their buffers: oldest first, newest first, and with the newest file ahead of the others.
+    // The orders in which agents flush their buffers: oldest first, newest first, and the newest report ahead
+    // of the rest.
     let orders: [(&str, Vec<i64>); 3] = [
         ("oldest-first", (CUT..FILES).collect()),
         ("newest-first", (CUT..FILES).rev().collect()),
@@ -101,7 +103,7 @@ async fn buffered_files_leave_the_curves_of_files_in_time() {
     server.await.unwrap();
 }
 
-/// Files wait in the spool meanwhile: nobody is silent.
+/// Reports wait in the spool during the outage, so no agent counts as not reporting.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_is_away_makes_nobody_unknown() {
     let mut setting = Setting::new().await;

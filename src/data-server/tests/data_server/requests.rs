@@ -1,4 +1,4 @@
-//! SNMP checks of one device share requests, and each keeps its slots.
+//! Tests that the SNMP checks of one device share requests, and that each check still runs in its own slots.
 
 use crate::fake::{NodeAgent, number, until};
 use crate::network::Servers;
@@ -47,14 +47,15 @@ async fn checks_of_one_device_share_requests_and_keep_their_slots() {
 
     let node = NodeAgent::start(&db);
     let servers = Servers::start(&node);
-    // New checks are spread over their first interval; from then on all are due each second.
+    // New checks are spread over their first interval. After that, all are due every second.
     until("a run of each check", async || number(&db, EXECUTIONS).await >= 2 * CHECKS).await;
     let before = (number(&db, EXECUTIONS).await, requests.load(Ordering::SeqCst));
     until("further runs", async || number(&db, EXECUTIONS).await >= before.0 + 4 * CHECKS).await;
     let sent = requests.load(Ordering::SeqCst) - before.1;
     servers.stop().await;
 
-    // Two a second are enough; more only if the machine was too slow to begin all at once.
+    // Two requests per second are enough. More are sent only if the machine is too slow to start all checks
+    // at once.
     assert!(sent <= 2 * CHECKS, "{sent} requests for {} results", 4 * CHECKS);
     let right = "SELECT COUNT(*) FROM tagent_status WHERE data+0=42 AND last_error=''";
     assert_eq!(number(&db, right).await, CHECKS);

@@ -1,13 +1,14 @@
-//! The smallest SNMP agent: answers a get with the number 42 for each object.
+//! A minimal SNMP agent that responds to a GET request with the number 42 for each object.
 
 const SEQUENCE: u8 = 0x30;
 const GET: u8 = 0xa0;
 const RESPONSE: u8 = 0xa2;
 const ANSWER: [u8; 3] = [0x02, 0x01, 42];
 
-/// The answer to a message; `None` when it is no get.
+/// Returns the response to a message, or `None` if it is not a GET request.
 pub(crate) fn answer(question: &[u8]) -> Option<Vec<u8>> {
-    // Message: version, community, PDU. PDU: request id, two numbers, list of bindings. Binding: object, value.
+    // Message: version, community, PDU. PDU: request id, error status, error index, variable bindings.
+    // Binding: object, value.
     let (message, _) = element(question, SEQUENCE)?;
     let (version, rest) = split(message)?;
     let (community, rest) = split(rest)?;
@@ -27,20 +28,20 @@ pub(crate) fn answer(question: &[u8]) -> Option<Vec<u8>> {
     Some(wrap(SEQUENCE, &[version, community, &pdu]))
 }
 
-/// Content of the first element, which has this tag, and what follows it.
+/// Returns the content of the first element, which must have this tag, and the remaining bytes.
 fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (first, rest) = split(bytes)?;
     let header = first.len() - length(first)?.1;
     (first[0] == tag).then_some((&first[header..], rest))
 }
 
-/// The first element with its tag and length, and what follows it.
+/// Returns the first element, including its tag and length, and the remaining bytes.
 fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (header, content) = length(bytes)?;
     bytes.split_at_checked(header + content)
 }
 
-/// Bytes of tag and length, and of the content.
+/// Returns the size of the header (tag and length) and the size of the content, in bytes.
 fn length(bytes: &[u8]) -> Option<(usize, usize)> {
     let first = usize::from(*bytes.get(1)?);
     if first < 128 {
@@ -53,7 +54,7 @@ fn length(bytes: &[u8]) -> Option<(usize, usize)> {
 
 fn wrap(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
-    // Every length may be written in two bytes.
+    // BER allows any length to be encoded in two bytes.
     let [high, low] = u16::try_from(content.len()).unwrap_or(u16::MAX).to_be_bytes();
     let mut element = vec![tag, 0x82, high, low];
     element.extend(content);

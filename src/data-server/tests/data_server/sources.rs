@@ -1,4 +1,4 @@
-//! What other servers find out counts once, whoever they are, and whatever happens on the way.
+//! Tests that readings from any source are stored exactly once, even across interruptions.
 
 use crate::data::Setting;
 use crate::fake::number;
@@ -29,7 +29,8 @@ async fn a_file_of_numbers_is_a_source_and_needs_no_database() {
     server.await.unwrap();
 }
 
-/// The judge is killed by its session while a source delivers: all of it arrives, nothing twice.
+/// The data server's session ends repeatedly while a source is delivering. Every reading must be stored
+/// exactly once.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_not_acknowledged_is_delivered_again_and_counts_once() {
     let setting = Setting::new().await;

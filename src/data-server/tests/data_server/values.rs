@@ -1,9 +1,9 @@
-//! Where a data server writes numbers follows from the oldest program of the cluster.
+//! Tests that the storage format of last values follows the oldest version in the cluster.
 
 use super::data::Setting;
 use super::fake::{number, until};
 
-/// In the row that older programs read, and as everybody sees it.
+/// Returns the last value from the per-module row, which older versions read, and from the status view.
 async fn stored(setting: &Setting) -> (i64, i64) {
     let own = number(&setting.db, "SELECT data+0 FROM tmodule_state").await;
     (own, number(&setting.db, "SELECT data+0 FROM tagent_status").await)
@@ -15,9 +15,9 @@ async fn an_older_program_that_comes_back_finds_the_last_values() {
     setting.now_ms = jiff::Timestamp::now().as_millisecond() - 60_000;
     let (server, stop) = setting.start();
     let mut value = 0;
-    // Sends changing values until one is stored in this way.
+    // Sends changing values until one is stored in the given format.
     let mut send_until = async |setting: &mut Setting, is_packed: bool| {
-        until("a value in its place", async || {
+        until("a value in the expected format", async || {
             value += 1;
             let file = format!(
                 "<agent_data agent_name='web' interval='300' version='1' timestamp='{}'><module><name>load</name>\
@@ -27,7 +27,7 @@ async fn an_older_program_that_comes_back_finds_the_last_values() {
             setting.accept(&format!("web.{value}.data"), file.as_bytes());
             setting.drained().await;
             let (own, seen) = stored(setting).await;
-            assert_eq!(seen, value, "whoever looks sees the last value");
+            assert_eq!(seen, value, "the status view always shows the last value");
             (own != value) == is_packed
         })
         .await;
@@ -35,7 +35,7 @@ async fn an_older_program_that_comes_back_finds_the_last_values() {
     };
     let last = send_until(&mut setting, true).await;
     setting.node.change(|_, lease| lease.level = 0);
-    until("the last value where older programs look", async || stored(&setting).await == (last, last)).await;
+    until("the last value in the format of older versions", async || stored(&setting).await == (last, last)).await;
     send_until(&mut setting, false).await;
     setting.node.change(|_, lease| lease.level = elpis_node_api::LEVEL);
     send_until(&mut setting, true).await;

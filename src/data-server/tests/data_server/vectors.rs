@@ -1,4 +1,4 @@
-//! The vectors of what an agent's file does to agents and modules, with files in a real spool.
+//! Runs the test vectors for how reports affect agents and modules, using a real spool.
 
 use crate::data::Setting;
 use crate::fake::{NodeAgent, until};
@@ -6,12 +6,12 @@ use elpis_node_api::boottime_ms;
 use serde_json::{Value as Json, json};
 use std::collections::HashSet;
 
-/// Columns of a case's queries, as it names them.
+/// The column names of the test cases' queries, by query name.
 const COLUMNS: &[(&str, &str)] = &[
     ("mods", "name,module_interval,description,unit,min_critical,max_critical,type"),
     ("p", "child,parent"),
 ];
-/// Of the tables that the cases speak of, what ours are called.
+/// Each table in the test cases: its column names there, and the equivalent query on the Elpis schema.
 const AGENTS: (&str, &str) = (
     "name,id_group,id_os,interval,address,mode,alias,os_version,agent_version,disabled,id_parent,last_contact,\
      last_remote_contact",
@@ -36,7 +36,7 @@ const PARENTS: &str = "SELECT c.name child, p.name parent FROM tagent_info i, \
 
 struct World {
     setting: Setting,
-    /// Rows and events of the steps before.
+    /// Rows and events from earlier steps.
     seen: HashSet<String>,
 }
 
@@ -50,7 +50,7 @@ impl World {
         rows.iter().map(object).collect()
     }
 
-    /// By name, without it.
+    /// Returns the rows as an object keyed by their `name` column.
     async fn by_name(&self, what: (&str, &str)) -> Json {
         let rows = self.ask(what).await;
         Json::Object(rows.into_iter().map(|row| (row["name"].as_str().unwrap().to_owned(), row)).collect())
@@ -67,19 +67,19 @@ impl World {
         match step["op"].as_str().unwrap() {
             "sql" => self.setting.db.execute(step["sql"].as_str().unwrap()).await.unwrap(),
             "xml" => {
-                // One server for each file: none knows what the last one held in memory.
+                // Start a new server for each report, so that no in-memory state carries over.
                 let (server, stop) = self.setting.start();
                 self.setting.now_ms = (now - 1) * 1000;
                 let content = in_local_time(step["xml"].as_str().unwrap());
                 let name = content.split("agent_name=\"").nth(1).unwrap().split('"').next().unwrap();
-                // A start takes its time.
+                // Reset the clock, because starting the server takes time.
                 at(&self.setting.node, now);
                 self.setting.accept(&format!("{name}.{number}.data"), content.as_bytes());
                 self.setting.drained().await;
                 stop.cancel();
                 server.await.unwrap();
             }
-            other => panic!("the runner has no step {other}"),
+            other => panic!("unknown step type {other}"),
         }
         let mut query = json!({});
         for (name, sql) in step["query"].as_object().into_iter().flatten() {
@@ -108,12 +108,13 @@ impl World {
     }
 }
 
-/// The cluster's clock says this.
+/// Sets the cluster time, in Unix seconds.
 fn at(node: &NodeAgent, now: i64) {
     node.change(|_, lease| lease.cluster_offset_ms = now * 1000 - boottime_ms());
 }
 
-/// 0 stands for the agent's interval.
+/// Adapts a test case's query to the Elpis schema, in which a module interval of 0 means the agent's
+/// interval.
 fn ours(sql: &str) -> String {
     let interval = "IF(m.module_interval>0, m.module_interval, \
         (SELECT a.`interval` FROM tagent a WHERE a.id_agent=m.id_agent)) module_interval";
@@ -123,7 +124,8 @@ fn ours(sql: &str) -> String {
     }
 }
 
-/// The cases' clocks are in UTC; a file without a zone is read in the machine's.
+/// Converts a report's timestamp from UTC, which the test cases use, to local time, in which a timestamp
+/// without a zone is interpreted.
 fn in_local_time(xml: &str) -> String {
     let (before, rest) = xml.split_once(" timestamp=\"").unwrap();
     let (time, after) = rest.split_once('"').unwrap();
@@ -138,7 +140,7 @@ fn in_local_time(xml: &str) -> String {
     format!("{before} timestamp=\"{time}\"{after}")
 }
 
-/// `expected` is a subset of `got`, whose cells are all text.
+/// Returns the first difference if `expected` is not a subset of `got`, whose cells are all strings.
 fn differs(expected: &Json, got: &Json, path: &str) -> Option<String> {
     let no = || Some(format!("{path}: expected {expected}, got {got}"));
     match (expected, got) {

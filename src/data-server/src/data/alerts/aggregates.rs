@@ -1,4 +1,5 @@
-//! Aggregates that rules have requested. They are read in a background task once the samples before them are committed.
+//! Aggregates requested by alert rules. They are read in a background task once all earlier samples are
+//! committed.
 
 use super::{Alerts, Moment};
 use crate::data::reports::trouble;
@@ -7,16 +8,16 @@ use crate::roster::Roster;
 use elpis_monitor::alert::{AggregateRequest, AlertKey, Cause};
 use std::collections::{HashMap, VecDeque};
 
-/// The most requests of one read.
+/// Maximum number of requests per read.
 const MAX_REQUESTS: usize = 256;
-/// After a read, the next one waits this many times as long as it took, so that aggregates cannot saturate the database.
+/// The pause after a read, as a multiple of its duration, so that aggregates cannot saturate the database.
 const PAUSE_FACTOR: i64 = 3;
-/// The pause after a read that failed, in milliseconds.
+/// Delay after a failed read, in milliseconds.
 const RETRY_MS: i64 = 2_000;
-/// Failures are reported as an event this often at most, in milliseconds.
+/// Minimum interval between events about failed reads, in milliseconds.
 const REPORT_MS: i64 = 3_600_000;
 
-/// A request, and its aggregate or the reason why it could not be read.
+/// A request with its aggregate value or read error.
 pub(crate) type AggregateResult = (AggregateRequest, Result<Option<f64>, String>);
 /// The requests of one read.
 pub(crate) type AggregateWork = Vec<AggregateRequest>;
@@ -25,13 +26,13 @@ pub(crate) type AggregateWork = Vec<AggregateRequest>;
 enum Phase {
     #[default]
     Idle,
-    /// These requests are read once this many batches are committed.
+    /// The requests will be read once this many batches have been committed.
     Staged(AggregateWork, u64),
     /// A read has been running since this time, in Unix milliseconds.
     Reading(i64),
 }
 
-/// The requests that wait, at most one for each module and rule.
+/// Pending requests, at most one per module and rule.
 #[derive(Debug, Default)]
 pub(super) struct AggregateQueue {
     order: VecDeque<AlertKey>,
@@ -50,7 +51,8 @@ impl AggregateQueue {
         self.requests.insert(request.key, request);
     }
 
-    /// The requests to read now. `taken` is the number of batches that contain everything so far; `committed` of them are.
+    /// Returns the requests to read now. `required` is the number of batches that cover all samples so far,
+    /// and `committed` is the number already committed.
     pub(super) fn next_read(&mut self, (taken, committed): (u64, u64), now_ms: i64) -> Option<AggregateWork> {
         if matches!(self.phase, Phase::Idle) && !self.order.is_empty() && now_ms >= self.next_read_ms {
             let keys = self.order.drain(..self.order.len().min(MAX_REQUESTS));
@@ -64,7 +66,8 @@ impl AggregateQueue {
 }
 
 impl Alerts {
-    /// Evaluates the modules whose aggregates were read. A request that failed is retried, and reported as an event.
+    /// Evaluates the modules whose aggregates were read. A failed request is retried and reported in an
+    /// event.
     pub(super) fn take_aggregates(
         &mut self,
         roster: &mut Roster,

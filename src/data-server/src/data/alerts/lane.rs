@@ -8,12 +8,12 @@ use elpis_monitor::{Context, Settings};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The longest time for which timers and changed rules may hold up the lane's other work.
+/// Maximum time for which timers and rule changes may delay the lane's other work.
 const TIME_SLICE: Duration = Duration::from_millis(20);
 
 impl Lane {
     pub(in crate::data) fn take_settings(&mut self, settings: Settings) {
-        // These decide when the value of an asynchronous module expires.
+        // These settings determine when the value of an asynchronous module expires.
         let expiry = |settings: &Settings| (settings.unknown_interval, settings.async_recovery);
         if expiry(&settings) != expiry(&self.settings) {
             self.alerts.recheck_all(&self.roster);
@@ -35,7 +35,7 @@ impl Lane {
         self.alerts.take_aggregates(&mut self.roster, results, is_held, (&ctx, now_ms), &mut self.open.pack);
     }
 
-    /// Whether [`Lane::evaluate_alerts`] would evaluate a module now.
+    /// Returns whether [`Lane::evaluate_alerts`] would evaluate a module now.
     pub(in crate::data) fn has_alerts_to_evaluate(&self) -> bool {
         let now = self.base.link.cluster_now_ms().div_euclid(1000);
         self.open.has_room() && !self.is_isolating() && !self.is_stopping() && self.alerts.has_work(now)

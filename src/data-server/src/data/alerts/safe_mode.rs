@@ -1,4 +1,4 @@
-//! Pauses and resumes the modules of an agent when its safe-mode module becomes critical and recovers.
+//! Pauses an agent's modules when its safe-mode module becomes critical, and resumes them when it recovers.
 
 use super::Alerts;
 use crate::pack::Pack;
@@ -6,7 +6,7 @@ use crate::roster::HeldAgent;
 use elpis_monitor::{Status, interval_of, safe_mode};
 
 impl Alerts {
-    /// Brings the agent's modules in line with the status of its safe-mode module.
+    /// Pauses or resumes the agent's modules according to the status of its safe-mode module.
     pub(super) fn apply_safe_mode(&mut self, held: &mut HeldAgent, now: i64, pack: &mut Pack) {
         let critical = held.stopped_but().and_then(|id| held.modules.get(held.position(id)?));
         let critical = critical.map(|safe| (safe.id, safe.settings.clone()));
@@ -21,7 +21,7 @@ impl Alerts {
                 self.changed_agents.insert(agent.id);
             }
             if module.is_check() {
-                // The run history must not count the checks as missed that are not run.
+                // The run history must not count paused checks as missed.
                 let runs = trigger.is_none() && !agent.disabled && !module.disabled && module.cron.is_empty();
                 pack.schedule(module.id, now, if runs { interval_of(agent, &module) } else { 0 });
                 self.changed_checks.insert(agent.id);

@@ -1,5 +1,6 @@
-//! Seeded property test of the two invariants of alerting, over random sequences of samples, operators' changes and failovers.
-//! The lane's alerting is the real one; the database and the clock are simulated. `ELPIS_ALERT_SEEDS=N` runs more seeds.
+//! Seeded property test of the two alerting invariants, over random sequences of samples, operator changes
+//! and failovers. It uses the real alerting code with a simulated database and clock. Set
+//! `ELPIS_ALERT_SEEDS=N` to run more seeds.
 
 mod invariants;
 mod scenarios;
@@ -52,7 +53,7 @@ fn change_alerting(world: &mut World, random: &mut Random) {
             rule.template.limits.period_s = random.pick(&[60, 86_400]);
         }
         5 => {
-            // Closed for a while from now on, or always open.
+            // Make the rule either inactive for a while from now on, or always active.
             let second = (now % 86_400) as u32;
             let window = &mut rule.template.window;
             (window.from, window.to) =
@@ -109,7 +110,7 @@ fn run(seed: u64) -> usize {
     let mut is_reporting = [true; AGENTS];
     let mut values = [5; MODULES];
     for second in 0..400 {
-        // At the end everything recovers, so that every trigger must have its resolve.
+        // All modules recover at the end, so every trigger must have been resolved.
         let is_calm = second >= 380;
         if !is_calm && random.one_in(7) {
             change_alerting(&mut world, &mut random);
@@ -132,7 +133,7 @@ fn run(seed: u64) -> usize {
                 world.sample(index, 30);
             }
         }
-        // A data server reads operators' changes within two seconds. It may die before or after it commits.
+        // A data server reads operator changes within two seconds. It may crash before or after it commits.
         world.run_second(second % 2 == 0);
         let fails_over = second % 3 == 0 && random.one_in(12);
         if !fails_over || random.one_in(2) {

@@ -1,4 +1,4 @@
-//! The invariants, stated on the database alone and without the evaluator's code.
+//! The alerting invariants, checked against the database alone and independently of the evaluator's code.
 
 use super::world::{MIN_INTERVAL, World};
 use elpis_monitor::alert::{AlertKey, Condition, Local, Rule};
@@ -6,15 +6,15 @@ use elpis_monitor::{Agent, Module, ModuleId, ModuleState, Status};
 use elpis_store::{Message, MessageKind};
 use std::collections::BTreeMap;
 
-/// Seconds within which a notification has to be queued.
+/// Maximum delay before a notification is queued, in seconds.
 const DEADLINE_S: i64 = 5;
 
-/// Since when something has been true without a break.
+/// Tracks since when a condition has been continuously true, per alert and channel.
 #[derive(Default)]
 struct Since(BTreeMap<(AlertKey, u32), i64>);
 
 impl Since {
-    /// Returns for how many seconds it has been true; -1 if it is not.
+    /// Returns the number of seconds for which the condition has been true, or -1 if it is false.
     fn update(&mut self, key: (AlertKey, u32), is_true: bool, now: i64) -> i64 {
         if !is_true {
             self.0.remove(&key);
@@ -26,23 +26,24 @@ impl Since {
 
 #[derive(Default)]
 pub(super) struct Invariants {
-    /// The states after each module's samples, with the time of the commit.
+    /// Each module's state after each committed sample.
     samples: BTreeMap<ModuleId, Vec<ModuleState>>,
-    /// The condition and the consecutive samples that each alert had when it last changed or did not apply, and since when.
+    /// For each alert, its condition, its required consecutive samples, and the time at which it last changed
+    /// or did not apply.
     counts_since: BTreeMap<AlertKey, (Condition, u32, i64)>,
     renotify_after: BTreeMap<ModuleId, i64>,
-    /// When each rule last did not list each channel.
+    /// The last time at which each channel was absent from each rule.
     unlisted_at: BTreeMap<(u32, u32), i64>,
     due: Since,
     ended: Since,
     blocked: Since,
-    /// When an operator last changed anything. The data server needs two seconds to learn of it.
+    /// Time of the last operator change. The data server needs up to two seconds to see a change.
     pub(super) changed_at: i64,
-    /// How many rows of the outbox have been checked.
+    /// Number of outbox rows already checked.
     checked: usize,
 }
 
-/// `None` while there is no value to test.
+/// Evaluates the condition. Returns `None` while there is no value to test.
 fn holds(condition: &Condition, module: &Module, state: &ModuleState, now: i64) -> Option<bool> {
     let value = || {
         let has_expired = module.module_type.is_async() && now > state.utimestamp + 2 * interval_s(module);
@@ -68,12 +69,13 @@ impl Invariants {
         samples.into_iter().for_each(|(module, state)| self.samples.entry(module).or_default().push(state));
     }
 
-    /// The module's open problems have to be notified again after this time.
+    /// Expects the module's open problems to be notified again after the given time.
     pub(super) fn expect_renotification(&mut self, module: ModuleId, after: i64) {
         self.renotify_after.insert(module, after);
     }
 
-    /// Whether enough consecutive samples have met the condition since the rule has applied to the module as it is now.
+    /// Returns whether enough consecutive samples have met the condition since the rule, in its current form,
+    /// began to apply to the module.
     fn is_confirmed(
         &mut self,
         rule: &Rule,
@@ -99,7 +101,7 @@ impl Invariants {
             _ => {
                 streak >= required as usize
                     && self.samples[&module.id].last().is_some_and(|last| {
-                        // A silence or a changed threshold in between may have broken the streak.
+                        // A data gap or a threshold change in between may have broken the streak.
                         let first =
                             &self.samples[&module.id][self.samples[&module.id].len() - required as usize];
                         first.last_status_change == last.last_status_change
@@ -133,7 +135,8 @@ impl Invariants {
             }
             if message.kind == MessageKind::Recovered && (message.rule == 3 || earlier().next().is_none()) {
                 return Err(format!(
-                    "a resolve without a trigger, or of the rule without recovery: {message:?}"
+                    "a resolve without a trigger, or for the rule that has recovery disabled: \
+                     {message:?}"
                 ));
             }
         }
@@ -181,7 +184,7 @@ impl Invariants {
             if !is_listed {
                 self.unlisted_at.insert((rule.id, channel), now);
             }
-            // A channel that returns to the rule after the repeat still has its earlier trigger.
+            // A channel that is re-added to the rule after the repeat still has its earlier trigger.
             let unlisted_at = self.unlisted_at.get(&(rule.id, channel)).copied().unwrap_or(0);
             let after = self.renotify_after.get(&module.id).copied();
             let after = after.filter(|after| !has_min_interval && unlisted_at + 2 < *after).unwrap_or(0);
@@ -200,11 +203,11 @@ impl Invariants {
                 && now > self.changed_at + 2
                 && is_new
             {
-                return Err(format!("channel {channel} was notified although it must not be"));
+                return Err(format!("channel {channel} was notified unexpectedly"));
             }
         }
 
-        // A trigger is resolved if the condition has ended, or if a later problem has begun.
+        // A trigger must be resolved once the condition has ended or a later problem has begun.
         let has_ended = !applies || holds == Some(false);
         let unresolved = || triggers().filter(|(_, one)| rule.tells_end && !is_resolved(one));
         let is_overdue =

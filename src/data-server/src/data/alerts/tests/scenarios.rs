@@ -1,4 +1,4 @@
-//! Single behaviours of alerting, with the simulated database and clock.
+//! Tests of individual alerting behaviours, with the simulated database and clock.
 
 use super::world::{MIN_INTERVAL, World};
 use elpis_monitor::alert::{Above, Acknowledged, AlertState, Condition, Counters, Tell};
@@ -6,7 +6,7 @@ use elpis_monitor::{AgentId, AgentMode, EventType, ModuleId, Severity, Status};
 use elpis_store::MessageKind::{self, Fired, Recovered};
 
 impl World {
-    /// A world with one rule, in which a module is unknown only after 10 minutes.
+    /// Creates a world with one rule, in which a module becomes unknown only after 10 minutes.
     fn with_rule(condition: &str) -> World {
         let mut world = World::new();
         world.db.alerting.rules.truncate(1);
@@ -16,7 +16,7 @@ impl World {
         world
     }
 
-    /// Kind and channel of the notifications since the last call.
+    /// Returns the kind and channel of each notification queued since the last call.
     fn sent(&mut self) -> Vec<(MessageKind, u32)> {
         self.wait(1);
         self.db.outbox.drain(..).map(|message| (message.kind, message.way)).collect()

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 pub(super) const AGENTS: usize = 2;
 pub(super) const MODULES: usize = 6;
-/// The channel that has a minimum interval, and that interval.
+/// The channel that has a minimum interval, and that interval in seconds.
 pub(super) const MIN_INTERVAL: (u32, u32) = (3, 20);
-/// Noon, so that no rule's hours cross midnight by accident.
+/// Start time of the simulation: noon, so that no rule's active hours cross midnight by accident.
 const START: i64 = 20_000 * 86_400 + 43_200;
 
-/// What is committed.
+/// The committed state.
 #[derive(Default)]
 pub(super) struct Database {
     pub(super) agents: Vec<Agent>,
@@ -33,7 +33,7 @@ pub(super) struct Database {
 }
 
 impl Database {
-    /// Returns whether the module's problem was acknowledged.
+    /// Removes the module's acknowledgement and returns whether there was one.
     pub(super) fn unacknowledge(&mut self, module: ModuleId) -> bool {
         let was_acknowledged = self.acknowledged.remove(&module).is_some();
         for (_, state) in self.alerts.iter_mut().filter(|((of, _), _)| was_acknowledged && *of == module) {
@@ -81,7 +81,8 @@ fn context(now: i64, settings: &Settings) -> Context<'_> {
 }
 
 impl World {
-    /// Two agents with three modules each, of which one is asynchronous, and three rules. The third has no recovery.
+    /// Creates two agents with three modules each, one of them asynchronous, and three rules. The third rule
+    /// has recovery disabled.
     pub(super) fn new() -> World {
         let agent = |id: u32| {
             let (name, group) = (format!("a{id}"), GroupId(id));
@@ -124,7 +125,7 @@ impl World {
         world
     }
 
-    /// Another data server takes over. What was not committed is lost.
+    /// Simulates a takeover by another data server. Uncommitted state is lost.
     pub(super) fn fail_over(&mut self) {
         let ctx = context(self.now, &self.settings);
         (self.roster, self.rounds, self.pack, self.samples) = Default::default();
@@ -156,7 +157,7 @@ impl World {
         self.alerts.settle(agent, (at, &module), outcome, (&ctx, self.now * 1000), &mut self.pack);
     }
 
-    /// What a lane does in a second, besides taking samples.
+    /// Runs the work that a lane does every second, apart from processing samples.
     pub(super) fn run_second(&mut self, reads_changes: bool) {
         let World { db, roster, alerts, pack, .. } = self;
         let ctx = context(self.now, &self.settings);
@@ -180,7 +181,7 @@ impl World {
             if !alerts.has_work(self.now) {
                 break;
             }
-            assert!(step < 100, "a timer is due again and again");
+            assert!(step < 100, "a timer keeps firing");
             alerts.evaluate_next(roster, |_| true, moment, pack);
         }
     }
@@ -216,7 +217,7 @@ impl World {
         std::mem::take(&mut self.samples)
     }
 
-    /// Lets time pass without samples.
+    /// Advances the clock without samples.
     pub(super) fn wait(&mut self, seconds: i64) {
         for _ in 0..seconds {
             self.run_second(true);
