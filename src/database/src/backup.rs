@@ -1,17 +1,19 @@
-//! Backups of the cluster's database: a copy of one node's files, sealed, in a folder of its own below the operator's, or on
-//! another machine ([`Place`]).
+//! Backups of the cluster database. A backup is an encrypted physical copy of one node's database files,
+//! stored in its own subdirectory of a local or remote [`Destination`].
 //!
 //! ```text
-//! mariadb-backup ─► gzip ─► age ─► DIR/ID/data.age      counts and checksums of the same moment ─► DIR/ID/manifest.json
-//!                                       │                                                                  │ compared
-//!                                       └─► a server of its own, in a folder of its own ─► its counts and checksums
+//! mariadb-backup ─► gzip ─► age ─► DIR/ID/data.age      row counts and checksums of the same snapshot ─► DIR/ID/manifest.json
+//!                                       │                                                                        │ compared
+//!                                       └─► scratch server in a temporary directory ─► row counts and checksums ─┘
 //! ```
 //!
-//! What is written after it is cut out of the binary logs and laid beside it in pieces ([`save`]); restoring applies them.
+//! Transactions committed after a backup are extracted from the binary logs and stored next to it as segments
+//! ([`archive_binlogs`]). A restore replays them.
 //!
-//! A backup is made under a name that nobody lists, and gets its own when it is whole and on the disk. For another machine it is
-//! made on the node's own disk first: a slow line must not hold the database's locks. Its manifest goes there last, and
-//! without one it is no backup.
+//! A backup is written under a temporary name that listings ignore, and renamed once it is complete and
+//! synced to disk. A backup for a remote destination is first staged on the node's own disk, so that a slow
+//! link cannot prolong the database locks. The manifest is uploaded last, and a backup without a manifest is
+//! considered incomplete.
 
 mod age;
 mod away;
@@ -61,41 +63,42 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Without a byte for so long a stream is given up.
+/// Time without progress after which a stream is aborted.
 const SILENCE: Duration = Duration::from_secs(60);
-/// The same for a program that may wait for a lock of the server's, and for a disk that finishes writing.
+/// Idle timeout for programs that may wait for a server lock, and for flushing writes to disk.
 const LONG: Duration = Duration::from_secs(600);
-/// Pieces that wait between a program and a file.
+/// Maximum number of chunks queued between a child process and a file.
 const WAITING: usize = 16;
 const PIECE: usize = 256 * 1024;
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> Result<T, Error> {
-    let late = |_| Error::Other(format!("{what} for {} s: it was given up", SILENCE.as_secs()));
+    let late = |_| Error::Other(format!("{what} within {} s; giving up", SILENCE.as_secs()));
     timeout(SILENCE, work).await.map_err(late)
 }
 
-/// Locks a file for this process alone, or says who has it.
+/// Takes an exclusive lock on a file without blocking. If another process holds the lock, the error starts
+/// with `busy_message`.
 fn lock(path: &Path, busy: &str) -> Result<Flock<File>, Error> {
     let failed = |e| Error::File(format!("cannot lock {}", path.display()), e);
     let file =
         File::options().create(true).write(true).truncate(false).mode(0o600).open(path).map_err(failed)?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| match error {
-        Errno::EWOULDBLOCK => Error::Other(format!("{busy}; wait for its end")),
+        Errno::EWOULDBLOCK => Error::Other(format!("{busy}; wait for it to finish")),
         error => failed(error.into()),
     })
 }
 
-/// Whether a file may be made on the disk of the database.
+/// Fails if free space is critically low on the database disk on which `file` is to be created.
 fn has_room(file: &Path) -> Result<(), Error> {
     match file.parent().and_then(disk::measure) {
         Some((free, total)) if Room::Critical.next(free, total) >= Room::Critical => Err(Error::Other(
-            format!("the node's disk has no room left, {} MiB are free: make room there", free >> 20),
+            format!("the node's disk is almost full ({} MiB free); free up disk space", free >> 20),
         )),
         _ => Ok(()),
     }
 }
 
-/// Removes a folder. Not for ever: a network drive that is gone may not answer at all.
+/// Removes a directory tree. Waits for at most 30 s, because an unavailable network drive may block forever.
 fn remove(folder: &Path) {
     let (done, over) = std::sync::mpsc::channel();
     let gone = folder.to_owned();
@@ -104,6 +107,6 @@ fn remove(folder: &Path) {
         let _ = done.send(());
     });
     if over.recv_timeout(Duration::from_secs(30)).is_err() {
-        tracing::warn!(folder = %folder.display(), "not removed yet");
+        tracing::warn!(folder = %folder.display(), "timed out waiting for the directory to be removed");
     }
 }

@@ -1,5 +1,6 @@
-//! Copies of the primary's files for a node that has none, or one that went astray: `mariadb-backup` on one side, its
-//! stream through both nodes' gates, `mbstream` and the preparation on the other.
+//! Seeding: copies the primary's files to a node whose database is missing or has diverged. `mariadb-backup`
+//! runs on the primary, its stream passes through the database proxies of both nodes, and the receiving node
+//! unpacks it with `mbstream` and prepares it.
 
 use crate::folder::{Folder, as_user, finished, gate_folder, modest, user_name};
 use crate::{Config, Error, disk};
@@ -18,43 +19,43 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Without a byte for so long a copy is given up.
+/// Time without data after which a transfer is aborted.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Version of the stream, its first byte.
+/// Version of the stream format, sent as the first byte.
 const VERSION: u8 = 1;
-/// Last byte of a whole stream; a stream that ends without it is half.
+/// Last byte of a complete stream. A stream that ends without it is truncated.
 const WHOLE: u8 = b'W';
-/// Time for a gate that has just been started.
+/// How long to wait for a proxy that has just been started.
 const GATE: Duration = Duration::from_secs(20);
-/// So far ahead of the allowed rate it may be: a shorter sleep lasts longer than it should.
+/// How far a transfer may run ahead of the rate limit before sleeping. Shorter sleeps would overshoot.
 const AHEAD: Duration = Duration::from_millis(20);
 const PIECE: usize = 256 * 1024;
-/// Beside a copy as large as the old one.
+/// Disk space in bytes required in addition to the size of the old copy.
 const SPARE: u64 = 64 << 20;
-/// Pause after a failed try.
+/// Delay after a failed attempt.
 const AGAIN: Duration = Duration::from_secs(3);
 
-/// Where the gate asks for a copy of this node's files.
+/// Returns the socket on which the proxy requests a copy of this node's files.
 pub(crate) fn out_socket(node: &Path, kind: DatabaseKind) -> PathBuf {
     gate_folder(node, kind).join("copy-out.sock")
 }
 
-/// Where the gate brings the primary's copy.
+/// Returns the socket on which the proxy delivers the primary's files.
 pub(crate) fn in_socket(node: &Path, kind: DatabaseKind) -> PathBuf {
     gate_folder(node, kind).join("copy-in.sock")
 }
 
-/// Rights of both: owner and group.
+/// Permissions of both sockets: read and write for owner and group.
 pub(crate) const SHARED: u32 = 0o660;
 
-/// Whether a copy is being given, and when the last one was.
+/// Whether this node is sending a seed, and when the last transfer ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Given {
     pub(crate) under_way: bool,
     pub(crate) last: Option<Instant>,
 }
 
-/// Gives copies out, one at a time.
+/// Sends seeds to other nodes, one at a time.
 pub(crate) async fn serve(
     config: Config,
     folder: Folder,
@@ -66,7 +67,7 @@ pub(crate) async fn serve(
     let listener = match UnixListener::bind(&path).and_then(|listener| shared(&path).map(|()| listener)) {
         Ok(listener) => listener,
         Err(error) => {
-            tracing::error!(%error, path = %path.display(), "this node gives no copies of its database");
+            tracing::error!(%error, path = %path.display(), "cannot listen for seed requests; this node cannot seed replicas");
             return;
         }
     };
@@ -90,22 +91,23 @@ pub(crate) async fn serve(
                 tracing::info!(
                     bytes,
                     seconds = begin.elapsed().as_secs_f32(),
-                    "a copy of the database was given"
+                    "sent a copy of the database"
                 );
             }
-            Some(Err(error)) => tracing::warn!(%error, "a copy of the database was not given"),
+            Some(Err(error)) => tracing::warn!(%error, "failed to send a copy of the database"),
             None => return,
         }
     }
 }
 
-/// Whoever may enter the folder may connect: until then, less than that.
+/// Lets the group connect to a socket, so that the directory's permissions control access. Until then the
+/// socket is more restrictive.
 fn shared(path: &Path) -> std::io::Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(SHARED))
 }
 
-/// Starts the program that copies a node's running database to its output. `target`: where it keeps notes; `errors`: where
-/// it says how it gets on.
+/// Starts `mariadb-backup`, which streams the node's running database to its standard output. `target` is its
+/// working directory, and `stderr` receives its progress log.
 pub(crate) fn copying(folder: &Folder, target: &str, errors: Stdio) -> Result<Child, Error> {
     let target = folder.path(target);
     let _ = fs::remove_dir_all(&target);
@@ -127,8 +129,8 @@ async fn give(config: &Config, folder: &Folder, mut to: UnixStream) -> Result<u6
     let errors = folder.open_log()?;
     let mut child = copying(folder, "tmp/backup", errors.into())?;
     let mut from =
-        child.stdout.take().ok_or_else(|| Error::Other("mariadb-backup has no output".to_owned()))?;
-    let broken = |e| Error::File("the copy's stream broke".to_owned(), e);
+        child.stdout.take().ok_or_else(|| Error::Other("cannot capture the output of mariadb-backup".to_owned()))?;
+    let broken = |e| Error::File("the database transfer was interrupted".to_owned(), e);
     to.write_all(&[VERSION]).await.map_err(broken)?;
     let (begin, mut bytes, mut piece) = (Instant::now(), 0u64, vec![0; PIECE]);
     loop {
@@ -138,7 +140,7 @@ async fn give(config: &Config, folder: &Folder, mut to: UnixStream) -> Result<u6
         }
         within(to.write_all(&piece[..count])).await?;
         bytes += count as u64;
-        // No faster than allowed: the disk and the network are the primary's first.
+        // Limit the rate, so that the primary's own disk and network I/O has priority.
         let due = Duration::from_secs_f64(bytes as f64 / config.copy_bytes_per_s.max(1) as f64);
         let ahead = due.saturating_sub(begin.elapsed());
         if ahead > AHEAD {
@@ -157,28 +159,28 @@ async fn give(config: &Config, folder: &Folder, mut to: UnixStream) -> Result<u6
 
 async fn within<T>(work: impl Future<Output = std::io::Result<T>>) -> Result<T, Error> {
     match timeout(SILENCE, work).await {
-        Ok(done) => done.map_err(|e| Error::File("the copy's stream broke".to_owned(), e)),
-        Err(_) => Err(Error::Other(format!("the copy stood still for {} s", SILENCE.as_secs()))),
+        Ok(done) => done.map_err(|e| Error::File("the database transfer was interrupted".to_owned(), e)),
+        Err(_) => Err(Error::Other(format!("the database transfer stalled for {} s", SILENCE.as_secs()))),
     }
 }
 
-/// A copy that is being fetched.
+/// A seed transfer to this node that is in progress.
 #[derive(Debug)]
 pub(crate) struct Copying {
-    /// Whose files.
+    /// The node whose files are being copied.
     pub(crate) primary: NodeId,
     task: JoinHandle<Result<String, Error>>,
     outcome: Option<Result<String, Error>>,
 }
 
 impl Copying {
-    /// From the primary, through the gate.
+    /// Starts fetching the primary's files through the proxy.
     pub(crate) fn begin(folder: &Folder, primary: NodeId) -> Copying {
         let folder = folder.clone();
         Copying { primary, task: tokio::spawn(async move { fetch(&folder, primary).await }), outcome: None }
     }
 
-    /// What came of it, once [`ended`] has resolved.
+    /// Takes the result, which is available once [`wait_for_seed`] has resolved.
     pub(crate) fn outcome(&mut self) -> Option<Result<String, Error>> {
         self.outcome.take()
     }
@@ -190,27 +192,27 @@ impl Drop for Copying {
     }
 }
 
-/// Resolves when the copy under way is over; never when there is none.
+/// Resolves when the current transfer ends. Never resolves if there is none.
 pub(crate) async fn ended(copying: &mut Option<Copying>) {
     let Some(copying) = copying else { return std::future::pending().await };
     let done = (&mut copying.task).await;
     copying.outcome =
-        Some(done.unwrap_or_else(|error| Err(Error::Other(format!("it was cut short: {error}")))));
+        Some(done.unwrap_or_else(|error| Err(Error::Other(format!("the task was aborted: {error}")))));
 }
 
 async fn fetch(folder: &Folder, primary: NodeId) -> Result<String, Error> {
     let fetched = fetch_once(folder, primary).await;
     if fetched.is_err() {
-        // Half a copy may be what fills the disk.
+        // Remove the partial copy, which may be what filled the disk.
         let half = folder.path("new");
         let removed = blocking(move || {
             let gone = !half.exists() || fs::remove_dir_all(&half).is_ok();
-            if gone { Ok(()) } else { Err(Error::Other(format!("{} stays", half.display()))) }
+            if gone { Ok(()) } else { Err(Error::Other(format!("cannot remove {}", half.display()))) }
         });
         if let Err(error) = removed.await {
-            tracing::warn!(%error, "half a copy is not removed");
+            tracing::warn!(%error, "failed to remove a partial copy of the database");
         }
-        // The next try begins after this one has been told.
+        // Delay the result, because the next attempt starts as soon as this failure is reported.
         sleep(AGAIN).await;
     }
     fetched
@@ -225,12 +227,12 @@ async fn fetch_once(folder: &Folder, primary: NodeId) -> Result<String, Error> {
     blocking(move || {
         let _ = fs::remove_dir_all(&empty);
         make_room(&there)?;
-        fs::create_dir(&empty).map_err(|e| Error::File(format!("cannot make {}", empty.display()), e))
+        fs::create_dir(&empty).map_err(|e| Error::File(format!("cannot create {}", empty.display()), e))
     })
     .await?;
     let gate = folder.copy_in_socket();
-    let no_gate = |e| Error::File("the database gate of this node does not answer".to_owned(), e);
-    // A gate that has just been started, or that waits for the other one.
+    let no_gate = |e| Error::File("cannot connect to this node's database proxy".to_owned(), e);
+    // The proxy may have just been started, or may be waiting for its peer.
     let mut from = loop {
         match UnixStream::connect(&gate).await {
             Ok(stream) => break stream,
@@ -242,7 +244,7 @@ async fn fetch_once(folder: &Folder, primary: NodeId) -> Result<String, Error> {
     within(from.read_exact(&mut version)).await?;
     if version != [VERSION] {
         return Err(Error::Other(format!(
-            "the copy has version {}, this program knows {VERSION}",
+            "the transfer has format version {}, but this version of Elpis supports only {VERSION}",
             version[0]
         )));
     }
@@ -255,14 +257,15 @@ async fn fetch_once(folder: &Folder, primary: NodeId) -> Result<String, Error> {
         .kill_on_drop(true)
         .spawn()
         .map_err(|e| Error::File("cannot start mbstream".to_owned(), e))?;
-    let mut to = child.stdin.take().ok_or_else(|| Error::Other("mbstream has no input".to_owned()))?;
+    let mut to = child.stdin.take().ok_or_else(|| Error::Other("cannot open the input of mbstream".to_owned()))?;
     let (mut bytes, mut piece, mut held) = (0u64, vec![0; PIECE], 0);
     loop {
         let count = within(from.read(&mut piece[held..])).await?;
         if count == 0 {
             break;
         }
-        // The last byte says whether the stream is whole; it is not mbstream's, and stays here until it is known to be it.
+        // The stream's last byte is the end marker and must not reach `mbstream`. Always hold back one byte
+        // until more data arrives.
         let end = held + count - 1;
         within(to.write_all(&piece[..end])).await?;
         (piece[0], held) = (piece[end], 1);
@@ -272,7 +275,7 @@ async fn fetch_once(folder: &Folder, primary: NodeId) -> Result<String, Error> {
     let status = child.wait().await.map_err(|e| Error::File("mbstream".to_owned(), e))?;
     if held == 0 || piece[0] != WHOLE {
         return Err(Error::Other(format!(
-            "node {primary} ended the copy after {bytes} bytes; its log says why"
+            "node {primary} ended the transfer after {bytes} bytes; see that node's log for the reason"
         )));
     }
     if !status.success() {
@@ -284,22 +287,24 @@ async fn fetch_once(folder: &Folder, primary: NodeId) -> Result<String, Error> {
         .args(["--no-defaults", "--prepare"])
         .arg(format!("--target-dir={}", new.display()))
         .args(as_user());
-    finished("the preparation of the copy", &mut prepare).await?;
+    finished("mariadb-backup --prepare", &mut prepare).await?;
     let position = position(&new)?;
     fs::write(new.join(POSITION), &position)
-        .map_err(|e| Error::File("cannot write the copy's position".to_owned(), e))?;
+        .map_err(|e| Error::File("cannot save the GTID position of the copy".to_owned(), e))?;
     let (there, ready) = (folder.clone(), new.clone());
     blocking(move || there.replace(&ready)).await?;
     let mib = bytes / (1 << 20);
     Ok(format!(
-        "copied {mib} MiB from node {primary} in {:.1} s, prepared in {:.1} s, at {position}",
+        "copied {mib} MiB from node {primary} in {:.1} s and prepared the copy in {:.1} s; position \
+         {position}",
         fetched.as_secs_f32(),
         (begin.elapsed() - fetched).as_secs_f32()
     ))
 }
 
-/// Where both do not fit the old copy goes first: it is no good, or no other one would have been ordered. Where not even
-/// that is enough the primary is not asked.
+/// Makes disk space available for a seed. If both copies do not fit, the old one is deleted first. It is
+/// unusable, or no rebuild would have been requested. If there is still too little space, this fails before
+/// the primary is contacted.
 fn make_room(folder: &Folder) -> Result<(), Error> {
     let (place, data) = (folder.path(""), folder.data());
     let _ = fs::remove_dir_all(folder.path("old"));
@@ -308,7 +313,7 @@ fn make_room(folder: &Folder) -> Result<(), Error> {
     if measure().0 < old.saturating_add(SPARE) && data.exists() {
         tracing::warn!(
             mib = old >> 20,
-            "two copies do not fit on the disk: the one that is no good goes first"
+            "not enough disk space for two copies of the database; deleting the unusable copy first"
         );
         fs::remove_dir_all(&data).map_err(|e| Error::File(format!("cannot remove {}", data.display()), e))?;
     }
@@ -317,19 +322,20 @@ fn make_room(folder: &Folder) -> Result<(), Error> {
         return disk::try_out(&place);
     }
     Err(Error::Other(format!(
-        "the disk has no room for a copy, {} MiB are free; it is fetched when there is room: remove what does not belong \
-         there, or give the node a larger disk",
+        "not enough disk space for a copy of the database ({} MiB free); it will be fetched once space \
+         is available: delete unneeded files, or give the node a larger disk",
         free >> 20
     )))
 }
 
-/// Removing a large copy takes its time; leases are renewed meanwhile.
+/// Runs `work` on a blocking thread. Deleting a large copy is slow, and leases must be renewed in the
+/// meantime.
 async fn blocking(work: impl FnOnce() -> Result<(), Error> + Send + 'static) -> Result<(), Error> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| Err(Error::Other(format!("it was cut short: {error}"))))
+    done.unwrap_or_else(|error| Err(Error::Other(format!("the task was aborted: {error}"))))
 }
 
-/// A copy's position lies beside it until its server has taken it.
+/// File that stores the GTID position of a new copy until its server has applied that position.
 pub(crate) const POSITION: &str = "elpis.position";
 
 fn info(copy: &Path) -> Result<String, Error> {
@@ -337,18 +343,18 @@ fn info(copy: &Path) -> Result<String, Error> {
     fs::read_to_string(&path).map_err(|e| Error::File(format!("cannot read {}", path.display()), e))
 }
 
-/// Binary log and position in it of which a copy is.
+/// Returns the binary log position of a copy as `file:offset`.
 pub(crate) fn moment(copy: &Path) -> Result<String, Error> {
     Ok(info(copy)?.split_whitespace().take(2).collect::<Vec<_>>().join(":"))
 }
 
-/// The same as every server knows it.
+/// Returns the GTID position of a copy.
 pub(crate) fn position(copy: &Path) -> Result<String, Error> {
     let text = info(copy)?;
     let gtid = text.split_whitespace().nth(2).unwrap_or_default().to_owned();
     let plain = |c: char| c.is_ascii_digit() || matches!(c, '-' | ',');
     if gtid.is_empty() || !gtid.chars().all(plain) {
-        return Err(Error::Other(format!("the copy names no position: {:?}", text.trim())));
+        return Err(Error::Other(format!("the copy has no valid GTID position: {:?}", text.trim())));
     }
     Ok(gtid)
 }

@@ -1,5 +1,5 @@
-//! Room on the node's disks, measured; the reserve file, made and freed. What counts as short, and when, is
-//! `elpis_cluster::database`'s.
+//! Measures free space on the node's disks, and creates and releases the reserve file. The thresholds and
+//! policy are in `elpis_cluster::database`.
 
 use crate::Error;
 use crate::folder::Folder;
@@ -14,24 +14,25 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Pause between two looks, and while room is short or the server is not well.
+/// Normal interval between checks. `FAST_POLL_INTERVAL` applies while space is critical or the server is
+/// unhealthy.
 const PACE: Duration = Duration::from_secs(10);
 const SHORT: Duration = Duration::from_secs(1);
-/// After so long without a full disk an error of the server is none of the disk's.
+/// How long after the disk was last full a server error is still attributed to the disk.
 const LATELY: Duration = Duration::from_secs(300);
-/// Bytes that are written to try a disk out.
+/// Number of bytes written to test a disk.
 const TRIAL: usize = 1 << 20;
-/// Pause after a reserve file that could not be made.
+/// Delay before retrying after the reserve file could not be created.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// Bytes that are free for programs of this user's kind, and the size of the disk.
+/// Returns the bytes available to unprivileged users and the total size of the file system.
 pub(crate) fn measure(folder: &Path) -> Option<(u64, u64)> {
     let found = nix::sys::statvfs::statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
     Some((bytes(found.blocks_available()), bytes(found.blocks())))
 }
 
-/// Writes and waits for the disk: one that refuses that gets no copy.
+/// Writes and syncs a test file. A disk that fails this test must not receive a copy of the database.
 pub(crate) fn try_out(folder: &Path) -> Result<(), Error> {
     let path = folder.join("trial");
     let written = fs::write(&path, vec![b'-'; TRIAL]);
@@ -39,15 +40,15 @@ pub(crate) fn try_out(folder: &Path) -> Result<(), Error> {
     let _ = fs::remove_file(&path);
     let failed = || {
         format!(
-            "the disk of {} does not take what is written there: no copy of the database is put there before it does; \
-             see the kernel's log, and replace the disk",
+            "write test failed on the disk holding {}; the database will not be copied there until \
+             writes succeed (check the kernel log and replace the disk)",
             folder.display()
         )
     };
     tried.map_err(|error| Error::File(failed(), error))
 }
 
-/// Bytes that a folder takes on its disk.
+/// Returns the disk usage of a directory in bytes.
 pub(crate) fn size(folder: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(folder) else { return 0 };
     let of = |entry: fs::DirEntry| match entry.metadata() {
@@ -58,12 +59,13 @@ pub(crate) fn size(folder: &Path) -> u64 {
     entries.flatten().map(of).fold(0, u64::saturating_add)
 }
 
-/// What the supervisor knows of its disks.
+/// The supervisor's view of the node's disks.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    /// (what lies there, where), the database first; one disk once.
+    /// Monitored locations as (label, path), with the database first. A disk shared by several locations is
+    /// reported once.
     places: Vec<(&'static str, PathBuf)>,
-    /// Says what changes: one of a node's supervisors does.
+    /// Whether to emit events for level changes. Only one supervisor per node does.
     speaks: bool,
     known: Disks,
     reserve: PathBuf,
@@ -76,7 +78,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// The folders are there already.
+    /// Creates the monitor. The directories must already exist.
     pub(crate) fn new(folder: &Folder, node: &Path, wanted: Option<u64>, events: Events) -> Watch {
         let places = match folder.kind() {
             DatabaseKind::Main => vec![
@@ -101,31 +103,32 @@ impl Watch {
         }
     }
 
-    /// Of the database's disk.
+    /// Returns the free space level of the database disk.
     pub(crate) fn room(&self) -> Room {
         self.known.disks.first().map_or(Room::Enough, |disk| disk.room)
     }
 
-    /// For the status.
+    /// Returns the disk information for the status report.
     pub(crate) fn known(&self, logs: &Logs) -> Disks {
         Disks { logs: logs.clone(), ..self.known.clone() }
     }
 
-    /// The disk is full, or was a while ago: what the server failed at may have been that.
+    /// Returns whether the disk is full or was full recently, which may explain a server failure.
     pub(crate) fn full_lately(&self) -> bool {
         self.full.is_some_and(|full| full.elapsed() < LATELY)
     }
 
-    /// Looks when it is time. `leads`: the server runs as the primary; `well`: it runs and does what it should.
+    /// Checks the disks if a check is due. `is_primary` means that the server runs as the primary, and
+    /// `healthy` that it is running normally.
     pub(crate) async fn step(&mut self, leads: bool, well: bool) {
         if let Some(making) = self.making.take_if(|making| making.is_finished()) {
             match making.await {
-                Ok(Ok(())) => tracing::info!(file = %self.reserve.display(), "the reserve file is made"),
+                Ok(Ok(())) => tracing::info!(file = %self.reserve.display(), "created the reserve file"),
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "the reserve file is not made; trying again");
+                    tracing::warn!(%error, "failed to create the reserve file; retrying");
                     self.failed = Some(Instant::now());
                 }
-                Err(error) => tracing::warn!(%error, "making the reserve file was cut short"),
+                Err(error) => tracing::warn!(%error, "the task creating the reserve file was aborted"),
             }
         }
         let pace = if well && self.room() < Room::Critical { PACE } else { SHORT };
@@ -134,7 +137,7 @@ impl Watch {
         }
     }
 
-    /// Looks now, and frees the reserve where it is needed.
+    /// Checks the disks now, and releases or creates the reserve file as needed.
     pub(crate) fn look(&mut self, leads: bool) {
         self.looked = Some(Instant::now());
         self.measure();
@@ -174,7 +177,7 @@ impl Watch {
             let before = self.known.disks.iter().find(|disk| disk.what == *what);
             let before = before.map_or(Room::Enough, |disk| disk.room);
             let Some((free, total)) = measure(place) else {
-                tracing::warn!(place = %place.display(), "the room of a disk cannot be read");
+                tracing::warn!(place = %place.display(), "cannot read the free disk space");
                 continue;
             };
             let room = before.next(free, total);
@@ -194,26 +197,28 @@ impl Watch {
                 self.known.reserve = 0;
                 self.events.say(
                     "disk",
-                    &format!("the disk of the database is full: its reserve file of {mib} MiB is freed, so that the server can start and follow; it is made again when there is room"),
+                    &format!("the database disk is full: the {mib} MiB reserve file was deleted so that the \
+                     server can start and replicate; it will be recreated when space is available"),
                 );
                 self.measure();
             }
             Err(error) => {
-                tracing::warn!(%error, file = %self.reserve.display(), "the reserve file is not freed");
+                tracing::warn!(%error, file = %self.reserve.display(), "failed to delete the reserve file");
             }
         }
     }
 }
 
-/// Blocks of its own, not a hole; half a file is none.
+/// Creates the reserve file with allocated blocks, not as a sparse file. Removes the file if allocation
+/// fails.
 fn make(path: &Path, bytes: u64) -> Result<(), Error> {
     let failed = |what: &str, e| Error::File(format!("cannot {what} {}", path.display()), e);
     let file = fs::OpenOptions::new().create(true).append(true).mode(0o600).open(path);
-    let file = file.map_err(|e| failed("make", e))?;
+    let file = file.map_err(|e| failed("create", e))?;
     let length = i64::try_from(bytes).unwrap_or(i64::MAX);
     if let Err(error) = posix_fallocate(&file, 0, length) {
         let _ = fs::remove_file(path);
-        return Err(failed("fill", error.into()));
+        return Err(failed("allocate", error.into()));
     }
     Ok(())
 }
@@ -238,7 +243,7 @@ mod tests {
         let mut watch = Watch::new(&folder, data.path(), reserve_bytes, events);
         watch.look(false);
         let known = watch.known(&Logs::default());
-        assert_eq!(known.disks.len(), 1, "one disk is named once: {known:?}");
+        assert_eq!(known.disks.len(), 1, "a shared disk must be listed once: {known:?}");
         assert_eq!(known.disks[0].what, "database");
         assert!(known.disks[0].free > 0 && known.disks[0].total >= known.disks[0].free);
         if watch.room() >= Room::Critical {
@@ -254,7 +259,7 @@ mod tests {
         assert_eq!((file.len(), file.blocks() * 512 >= 3 << 20), (3 << 20, true));
         watch.free();
         assert!(!folder.path("reserve").exists() && watch.known.reserve == 0);
-        assert!(said.lock().unwrap().last().unwrap().contains("freed"), "{said:?}");
+        assert!(said.lock().unwrap().last().unwrap().contains("was deleted"), "{said:?}");
         fs::create_dir(folder.path("tmp/in")).unwrap();
         fs::write(folder.path("tmp/in/some"), vec![7; 100_000]).unwrap();
         assert!((100_000..300_000).contains(&size(&folder.path("tmp"))), "{}", size(&folder.path("tmp")));
@@ -262,8 +267,8 @@ mod tests {
         try_out(&folder.path("tmp")).unwrap();
         assert!(!folder.path("tmp/trial").exists());
         let error = try_out(&folder.path("nothing")).unwrap_err().to_string();
-        assert!(error.contains("does not take"), "{error}");
-        // A disk that is not there, and a file that cannot be made, do no harm.
+        assert!(error.contains("write test failed"), "{error}");
+        // A missing directory and a file that cannot be created are handled without panicking.
         assert_eq!(measure(&data.path().join("nothing")), None);
         assert!(make(&data.path().join("nothing/reserve"), 1).is_err());
     }

@@ -1,4 +1,4 @@
-//! Where MariaDB's files lie, its settings, and a first copy from nothing.
+//! MariaDB's directory layout and configuration file, and the initialization of an empty database.
 
 use crate::{Config, Error};
 use elpis_node_api::DatabaseKind;
@@ -8,10 +8,11 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-/// Where Debian puts the server: not in the PATH of plain users.
+/// Directories searched in addition to `PATH`. Debian installs the server outside the `PATH` of ordinary
+/// users.
 const PLACES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/usr/local/sbin", "/usr/local/bin"];
 
-/// The places of one of a node's servers.
+/// The directories and files of one of a node's database servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Folder {
     node: PathBuf,
@@ -19,12 +20,12 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// In the node's data folder.
+    /// Returns the layout for a database in the configured node data directory.
     pub(crate) fn new(config: &Config, kind: DatabaseKind) -> Folder {
         Folder { node: config.data.clone(), kind }
     }
 
-    /// Of the main database, in the node with this data folder.
+    /// Returns the layout for the main database in the data directory `node`.
     pub(crate) fn of(node: &Path) -> Folder {
         Folder { node: node.to_owned(), kind: DatabaseKind::Main }
     }
@@ -33,7 +34,7 @@ impl Folder {
         self.kind
     }
 
-    /// The node's data folder.
+    /// Returns the node's data directory.
     pub(crate) fn node(&self) -> &Path {
         &self.node
     }
@@ -42,12 +43,12 @@ impl Folder {
         self.node.join(self.kind.folder()).join(name)
     }
 
-    /// The copy.
+    /// Returns MariaDB's data directory.
     pub(crate) fn data(&self) -> PathBuf {
         self.path("data")
     }
 
-    /// The server's socket, for its supervisor and its gate only.
+    /// Returns the server's socket, which only its supervisor and the proxy use.
     pub(crate) fn socket(&self) -> PathBuf {
         socket(&self.node, self.kind)
     }
@@ -56,7 +57,7 @@ impl Folder {
         self.node.join(format!("run/{}.pid", self.kind.server()))
     }
 
-    /// Where the gate brings the primary's copy.
+    /// Returns the socket on which the proxy delivers the primary's files.
     pub(crate) fn copy_in_socket(&self) -> PathBuf {
         crate::copy::in_socket(&self.node, self.kind)
     }
@@ -65,7 +66,7 @@ impl Folder {
         self.node.join(format!("log/{}.log", self.kind.server()))
     }
 
-    /// A whole copy is here.
+    /// Returns whether a complete copy of the database exists.
     pub(crate) fn has_copy(&self) -> bool {
         self.data().join("mysql").is_dir()
     }
@@ -73,12 +74,12 @@ impl Folder {
     pub(crate) fn make(&self) -> Result<(), Error> {
         let own = [self.path(""), self.path("tmp"), self.node.join("run"), self.node.join("log")];
         for folder in own.into_iter().chain([gate_folder(&self.node, self.kind)]) {
-            make_own(&folder).map_err(|e| Error::File(format!("cannot make {}", folder.display()), e))?;
+            make_own(&folder).map_err(|e| Error::File(format!("cannot create {}", folder.display()), e))?;
         }
         Ok(())
     }
 
-    /// Writes the settings.
+    /// Writes `my.cnf` if it has changed, and returns its path.
     pub(crate) fn write_settings(&self, config: &Config) -> Result<PathBuf, Error> {
         self.make()?;
         let path = self.path("my.cnf");
@@ -87,23 +88,26 @@ impl Folder {
         if fs::read_to_string(&path).is_ok_and(|held| held == text) {
             return Ok(path);
         }
-        // On a full disk what is there stays whole: a server without settings would open other files.
+        // Replace the file atomically so that a full disk cannot truncate it. Without its configuration, the
+        // server would open the wrong files.
         let new = self.path("my.cnf.new");
         let written = fs::write(&new, text).and_then(|()| fs::rename(&new, &path));
         written.map_err(|e| Error::File(format!("cannot write {}", path.display()), e))?;
         Ok(path)
     }
 
-    /// A commit survives the loss of power; every start is a replica's; no network but the gate's. Binary logs are purged
-    /// by the supervisor; the server's own limit of 14 days is for one that nobody supervises.
+    /// Returns the contents of `my.cnf`. Commits survive a power failure, the server always starts as a
+    /// read-only replica, and the proxy is its only network access. The supervisor purges binary logs; the
+    /// server's own 14-day expiry is a fallback for an unsupervised server.
     ///
-    /// A binary log is a fortieth of the disk at most: whole ones are thrown away. The system table space grows by 8 MiB, not
-    /// 64: every new copy fetches all of it. `disk`: bytes, 0 = not known.
+    /// A binary log is limited to 1/40 of the disk, because only whole logs can be purged. The system
+    /// tablespace grows by 8 MiB instead of 64 MiB, because every seed transfers all of it. `disk` is the
+    /// disk size in bytes, or 0 if unknown.
     fn settings(&self, memory_mib: u32, disk: u64) -> String {
         let (data, tmp) = (self.data(), self.path("tmp"));
         let redo_mib = (memory_mib / 4).clamp(48, 1024);
         let log_mib = if disk == 0 { 256 } else { ((disk / 40) >> 20).clamp(16, 256) };
-        // Single commits are applied by many at once: each waits for the disk.
+        // Apply transactions on many threads, because each commit waits for the disk.
         let threads = std::thread::available_parallelism().map_or(8, |count| (count.get() * 4).clamp(8, 32));
         format!(
             "[mariadbd]\n\
@@ -128,7 +132,7 @@ impl Folder {
         )
     }
 
-    /// Makes an empty copy: the first of a group.
+    /// Initializes an empty database as the first copy in a group.
     pub(crate) async fn install(&self) -> Result<(), Error> {
         self.make()?;
         let new = self.path("new");
@@ -147,13 +151,14 @@ impl Folder {
         self.replace(&new)
     }
 
-    /// Puts a new copy in the place of what was there.
+    /// Replaces the data directory with `new`.
     pub(crate) fn replace(&self, new: &Path) -> Result<(), Error> {
         let (data, old) = (self.data(), self.path("old"));
         let failed =
-            |e| Error::File(format!("cannot put {} in the place of {}", new.display(), data.display()), e);
+            |e| Error::File(format!("cannot move {} to {}", new.display(), data.display()), e);
         let _ = fs::remove_dir_all(&old);
-        // Not every file of a new copy was synced by who wrote it: a name that survives a loss of power must hold all.
+        // The programs that wrote the new copy did not sync every file. If the rename survives a power
+        // failure, the contents must too.
         fs::File::open(new).and_then(|folder| Ok(nix::unistd::syncfs(folder)?)).map_err(failed)?;
         if data.exists() {
             fs::rename(&data, &old).map_err(failed)?;
@@ -164,7 +169,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Appends to the server's log.
+    /// Opens the server's log file for appending.
     pub(crate) fn open_log(&self) -> Result<fs::File, Error> {
         let path = self.log();
         let log = fs::OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
@@ -172,23 +177,23 @@ impl Folder {
     }
 }
 
-/// Where the server, its supervisor and the gate meet: their sockets, and nothing else. Where the gate is another user, it
-/// sees no more of the database than this.
+/// Returns the directory that holds only the sockets shared by the server, its supervisor and the proxy. If
+/// the proxy runs as a different user, this is the only part of the database directory that it can access.
 pub(crate) fn gate_folder(node: &Path, kind: DatabaseKind) -> PathBuf {
     node.join(kind.folder()).join("gate")
 }
 
-/// The server's socket in a node's data folder.
+/// Returns the server's socket in a node's data directory.
 pub(crate) fn socket(node: &Path, kind: DatabaseKind) -> PathBuf {
     gate_folder(node, kind).join("s")
 }
 
-/// Makes a folder for its owner alone; one that is there stays as it is.
+/// Creates a directory that only its owner can access. An existing directory is left unchanged.
 pub(crate) fn make_own(folder: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-/// Runs a helper to its end.
+/// Runs a command to completion. On failure, the error includes the last lines of its output.
 pub(crate) async fn finished(what: &str, command: &mut tokio::process::Command) -> Result<(), Error> {
     let done = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let done = done.map_err(|e| Error::File(format!("cannot start {what}"), e))?;
@@ -205,43 +210,46 @@ pub(crate) async fn finished(what: &str, command: &mut tokio::process::Command) 
     )))
 }
 
-/// Where a program of MariaDB's packages lies.
+/// Finds an executable, such as one from the MariaDB packages, in `PATH` or the standard system directories.
 ///
 /// # Errors
-/// When it is not installed.
+/// If the executable is not installed.
 pub fn program(name: &str) -> Result<PathBuf, Error> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let places = std::env::split_paths(&path).chain(PLACES.iter().map(PathBuf::from));
     let found = places.map(|place| place.join(name)).find(|candidate| candidate.is_file());
     found.ok_or_else(|| {
         Error::Other(format!(
-            "{name} is not installed; `make setup` installs it (Debian: mariadb-server-core, mariadb-client-core, mariadb-backup)"
+            "{name} is not installed; run `make setup` to install it (Debian: mariadb-server-core, \
+             mariadb-client-core, mariadb-backup)"
         ))
     })
 }
 
-/// A program that stands back behind the servers: copies are made while they work.
+/// Returns a command that runs at low priority, because backups and seeds run alongside the services.
 pub(crate) fn modest(name: &str) -> Result<tokio::process::Command, Error> {
     let mut command = tokio::process::Command::new(program("nice")?);
     command.args(["-n", "10"]).arg(program(name)?);
     Ok(command)
 }
 
-/// MariaDB's programs run as root only when told so.
+/// Returns the arguments that MariaDB's programs require in order to run as root, if the current user is
+/// root.
 pub(crate) fn as_user() -> Vec<OsString> {
     if nix::unistd::geteuid().is_root() { vec!["--user=root".into()] } else { Vec::new() }
 }
 
-/// The account of the operating system, under which the supervisor goes in by the socket.
+/// Returns the name of the current operating system user, as which the supervisor authenticates over the
+/// socket.
 ///
 /// # Errors
-/// When the user has no name.
+/// If the user ID has no name.
 pub fn user_name() -> Result<String, Error> {
     let uid = nix::unistd::geteuid();
     match nix::unistd::User::from_uid(uid) {
         Ok(Some(user)) => Ok(user.name),
         _ => {
-            Err(Error::Other(format!("user id {uid} has no name; MariaDB needs one: add it to /etc/passwd")))
+            Err(Error::Other(format!("user ID {uid} has no name, which MariaDB requires; add the user to /etc/passwd")))
         }
     }
 }

@@ -1,17 +1,19 @@
-//! The database gate: the only way to the primary, for the servers of this node and of all others.
+//! The database proxy (`db-gate`), the only route to the primary for the services on this and all other
+//! nodes.
 //!
 //! ```text
-//! servers ─ db.sock ──────► gate ──────────────► primary here
-//!                          gate ═ mTLS, pinned ═► gate of the primary's node ─► primary
-//! mariadbd ─ loopback ───► gate ═══════════════► gate of the source's node ──► its server
+//! services ─ db.sock ────► proxy ─────────────────► local primary
+//!                          proxy ═ mTLS, pinned ══► proxy on the primary's node ─► primary
+//! mariadbd ─ loopback ───► proxy ═════════════════► proxy on the source's node ──► source
 //! ```
 //!
-//! Statements pass only while this node's server leads the epoch they were opened for, and only while the node holds
-//! its lease; replication passes only to and from whom the node agent says. A new order is answered when nothing of
-//! the old one is open any more: the node agent builds on that. A gate that is stopped, killed or hung lets nothing
-//! through. MariaDB itself listens to nothing but its socket.
+//! Statements are forwarded only while this node's server is the primary of the epoch for which the
+//! connection was opened, and only while the node holds its lease. Replication is forwarded only to and from
+//! the nodes that the node daemon allows. The proxy acknowledges a new traffic policy only after closing all
+//! connections that it forbids, and the node daemon relies on that. A stopped, killed or hung proxy forwards
+//! nothing. MariaDB itself listens only on its Unix socket.
 //!
-//! The history database that the nodes run has the same again: a socket and orders of its own, over the same port.
+//! A history database managed by the cluster has its own socket and traffic policy, and shares the peer port.
 
 mod relay;
 mod table;
@@ -39,46 +41,48 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 use wire::{Answer, Ask};
 
-/// Most connections at a time, each way.
+/// Maximum number of concurrent connections per database.
 const CONNECTIONS: usize = 512;
-/// Connections whose node is not known yet, at a time.
+/// Maximum number of concurrent peer connections that are not yet authenticated.
 const GUESTS: usize = 64;
-/// Time for a connection, a handshake and the words at its begin.
+/// Timeout for connecting, the TLS handshake and the initial request.
 const BEGIN: Duration = Duration::from_secs(5);
-/// A connection that comes while no primary is open is held for so long before it is closed, here and at the gate that
-/// it was brought to: who asks again costs a handshake each time, and a hundred wait after a failover.
+/// How long a connection waits for a primary to become available before it is closed, both here and at the
+/// remote proxy. Each client retry costs a handshake, and about a hundred clients are waiting after a
+/// failover.
 const WAIT: Duration = Duration::from_secs(2);
-/// Pauses between two tries; the next one is twice as long, and none lasts longer than what is allowed stays the same.
+/// Initial delay between attempts. It doubles up to `MAX_RETRY_DELAY`, and a policy change ends the wait
+/// early.
 const LOOK: Duration = Duration::from_millis(20);
 const LOOK_MOST: Duration = Duration::from_millis(320);
-/// Rights of the socket for the servers: owner and group.
+/// Permissions of the socket for services: read and write for owner and group.
 const MODE: u32 = 0o660;
-/// ALPN of a gate.
+/// ALPN protocol ID of the proxy.
 const ALPN: &[u8] = b"elpis-gate/1";
 
-/// What a gate is started with.
+/// Configuration of the database proxy.
 #[derive(Clone, Debug)]
 pub struct GateConfig {
-    /// Data folder of the node.
+    /// The node's data directory.
     pub data: PathBuf,
-    /// Folder with the node's own key.
+    /// Directory that contains the node's private key.
     pub keys: PathBuf,
-    /// Address for the gates of other nodes.
+    /// Address on which to accept connections from other nodes' proxies.
     pub listen: SocketAddr,
 }
 
-/// Why a gate cannot work.
+/// An error that prevents the proxy from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum GateError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error("the node's key cannot be used: {0}")]
+    #[error("cannot use the node's key: {0}")]
     Key(#[from] rustls::Error),
-    #[error("cannot listen on {0}: {1}; is another gate running?")]
+    #[error("cannot listen on {0}: {1}; is another database proxy running?")]
     Listen(String, #[source] std::io::Error),
 }
 
-/// What all connections to one of the databases share.
+/// State shared by all connections to one database.
 struct Shared {
     kind: DatabaseKind,
     data: PathBuf,
@@ -90,7 +94,7 @@ struct Shared {
     places: Arc<Semaphore>,
 }
 
-/// Where the programs of this node ask for a database.
+/// The listeners on which local processes connect to one database.
 struct Doors {
     statements: UnixListener,
     replication: TcpListener,
@@ -106,10 +110,10 @@ impl Serving for Shared {
     }
 }
 
-/// Runs the gate until the token is cancelled.
+/// Runs the proxy until `stop` is cancelled.
 ///
 /// # Errors
-/// When the key or an address cannot be used.
+/// If the node's key cannot be loaded or an address cannot be bound.
 pub async fn run(config: GateConfig, link: Link, stop: CancellationToken) -> Result<(), GateError> {
     let identity = Identity::open(&config.keys)?;
     let mut server = (*tls::server(&identity)?).clone();
@@ -134,9 +138,9 @@ pub async fn run(config: GateConfig, link: Link, stop: CancellationToken) -> Res
         let shared = both.of(kind);
         let (doors, port) = match Doors::make(&config.data, kind).await {
             Ok(made) => made,
-            // The main one goes first.
+            // The main database must stay reachable even if the history database is not.
             Err(error) if kind == DatabaseKind::History => {
-                tracing::error!(%error, "no way to a history database that the nodes run");
+                tracing::error!(%error, "cannot listen for connections to the managed history database");
                 continue;
             }
             Err(error) => return Err(error),
@@ -151,7 +155,8 @@ pub async fn run(config: GateConfig, link: Link, stop: CancellationToken) -> Res
             () = stop.cancelled() => return Ok(()),
             () = link.superseded() => return Ok(()),
             Ok((stream, _)) = peers.accept() => {
-                // Whoever is not known yet takes no place of those who are.
+                // Unauthenticated connections have their own limit, so they cannot crowd out authenticated
+                // ones.
                 let Ok(guest) = Arc::clone(&guests).try_acquire_owned() else { continue };
                 tokio::spawn(from_guest(Arc::clone(&both), acceptor.clone(), stream, guest));
             }
@@ -160,10 +165,11 @@ pub async fn run(config: GateConfig, link: Link, stop: CancellationToken) -> Res
 }
 
 impl Doors {
-    /// And the port for this node's server.
+    /// Binds the listeners. Also returns the loopback port to which this node's server connects for
+    /// replication.
     async fn make(data: &Path, kind: DatabaseKind) -> Result<(Doors, u16), GateError> {
-        let failed = |error| GateError::Listen("a port of the loopback".to_owned(), error);
-        // Makes their folder.
+        let failed = |error| GateError::Listen("a loopback port".to_owned(), error);
+        // This also creates the socket's directory.
         let statements = unix(&data.join(kind.socket()), MODE)?;
         let replication = replication_listener(data, kind).await.map_err(failed)?;
         let port = replication.local_addr().map_err(failed)?.port();
@@ -172,7 +178,7 @@ impl Doors {
     }
 }
 
-/// Lets the programs of this node in.
+/// Accepts connections from local processes.
 async fn open(shared: Arc<Shared>, doors: Doors) {
     loop {
         tokio::select! {
@@ -183,7 +189,7 @@ async fn open(shared: Arc<Shared>, doors: Doors) {
     }
 }
 
-/// Carries out the node agent's orders, and says when.
+/// Applies each traffic policy from the node daemon and acknowledges it once it is in effect.
 async fn obey(shared: Arc<Shared>, link: Link, port: u16) {
     let mut orders = link.traffic_of(shared.kind);
     loop {
@@ -192,7 +198,7 @@ async fn obey(shared: Arc<Shared>, link: Link, port: u16) {
             let number = order.number;
             shared.table.allow(order).await;
             while let Err(error) = link.traffic_done_of(shared.kind, number, port).await {
-                tracing::debug!(%error, "the node agent does not hear that its order is obeyed");
+                tracing::debug!(%error, "failed to acknowledge the traffic policy to the node daemon");
                 sleep(LOOK).await;
             }
         }
@@ -220,25 +226,25 @@ impl Shared {
         self.map.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Works on a connection, if there is room.
+    /// Spawns a task for a connection, unless the connection limit has been reached.
     fn spawn<Fut>(self: &Arc<Self>, work: impl FnOnce(Arc<Shared>) -> Fut)
     where
         Fut: Future<Output = std::io::Result<()>> + Send + 'static,
     {
         let Ok(room) = Arc::clone(&self.places).try_acquire_owned() else {
-            tracing::warn!("{CONNECTIONS} connections are open; one more is closed");
+            tracing::warn!("limit of {CONNECTIONS} connections reached; closing a new connection");
             return;
         };
         let work = work(Arc::clone(self));
         tokio::spawn(async move {
             if let Err(error) = work.await {
-                tracing::debug!(%error, "a connection to the database ended");
+                tracing::debug!(%error, "database connection closed");
             }
             drop(room);
         });
     }
 
-    /// Primary and epoch of a database that the nodes run.
+    /// Returns the primary and epoch, if the cluster manages the database.
     fn primary(&self) -> Option<(NodeId, u64)> {
         let map = self.map();
         let named = match self.kind {
@@ -253,7 +259,7 @@ impl Shared {
         UnixStream::connect(socket(&self.data, self.kind)).await
     }
 
-    /// Goes to the gate of another node; it may refuse.
+    /// Connects to another node's proxy, which may reject the request.
     async fn peer(
         &self,
         node: NodeId,
@@ -261,7 +267,7 @@ impl Shared {
     ) -> std::io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
         let map = self.map();
         let Some(known) = map.nodes.get(&node).filter(|known| !known.gate_address.is_empty()) else {
-            return Err(other("the node has no gate"));
+            return Err(other("the node has no database proxy"));
         };
         let config = tls::client(&self.identity, Some(&known.spki), ALPN).map_err(other)?;
         let begin = async {
@@ -273,11 +279,12 @@ impl Shared {
             match wire::answer(&mut stream).await? {
                 Answer::Welcome => Ok(stream),
                 Answer::Refused => {
-                    Err(other("the gate there refuses: it does not serve this, or not any more"))
+                    Err(other("the remote database proxy rejected the request, which it does not or no longer \
+                     serves"))
                 }
             }
         };
-        timeout(BEGIN, begin).await.map_err(|_| other("no answer"))?
+        timeout(BEGIN, begin).await.map_err(|_| other("the remote database proxy did not respond"))?
     }
 }
 
@@ -285,7 +292,7 @@ fn other(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> std::io:
     std::io::Error::other(error)
 }
 
-/// Tries again, less and less often.
+/// Exponential backoff with an overall time limit.
 struct Patience {
     begin: Instant,
     pause: Duration,
@@ -296,7 +303,8 @@ impl Patience {
         Patience { begin: Instant::now(), pause: LOOK }
     }
 
-    /// Waits for the next try, or for a change; the error when it was tried for long enough.
+    /// Waits until the next attempt is due or `changed` resolves. Returns `error` once the time limit has
+    /// passed.
     async fn wait(
         &mut self,
         changed: impl Future<Output = ()>,
@@ -311,14 +319,15 @@ impl Patience {
     }
 }
 
-/// A server of this node wants the primary.
+/// Forwards a connection from a local service to the primary.
 async fn from_server(shared: Arc<Shared>, stream: UnixStream) -> std::io::Result<()> {
     let mut patience = Patience::new();
     loop {
         let changed = shared.table.changed();
-        let mut why = other("the nodes run no database");
+        let mut why = other("the cluster does not manage this database");
         if let Some((primary, epoch)) = shared.primary() {
-            // Our own words are needed twice when the primary is here: as the one who asks, and as the one who serves.
+            // If the primary is local, this proxy is both the client side and the server side, so it needs a
+            // permit for each.
             match shared.table.open(Kind::Reach { epoch }) {
                 None => {}
                 Some(place) if primary == shared.node => match shared.table.open(Kind::Serve { epoch }) {
@@ -329,7 +338,7 @@ async fn from_server(shared: Arc<Shared>, stream: UnixStream) -> std::io::Result
                         };
                         return both(&serving, &place, work).await;
                     }
-                    None => why = other("this node's server is not open yet"),
+                    None => why = other("this node's database server is not accepting connections yet"),
                 },
                 Some(place) => match place.during(shared.peer(primary, Ask::Statements { epoch })).await {
                     Ok(peer) => return place.during(relay(stream, peer, None::<&Shared>)).await,
@@ -341,7 +350,7 @@ async fn from_server(shared: Arc<Shared>, stream: UnixStream) -> std::io::Result
     }
 }
 
-/// Until one of two places is closed.
+/// Runs `work` until it completes or either permit is revoked.
 async fn both(
     one: &Place<'_>,
     two: &Place<'_>,
@@ -350,11 +359,11 @@ async fn both(
     one.during(two.during(work)).await
 }
 
-/// This node's server wants its source.
+/// Forwards a replication connection from this node's server to its source.
 async fn from_replica(shared: Arc<Shared>, stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let Some(source) = shared.table.source() else {
-        return Err(other("this node's server has no source now"));
+        return Err(other("this node's database server currently has no replication source"));
     };
     let Some(place) = shared.table.open(Kind::Follow { source }) else { return Ok(()) };
     let mut patience = Patience::new();
@@ -363,7 +372,7 @@ async fn from_replica(shared: Arc<Shared>, stream: TcpStream) -> std::io::Result
             let changed = shared.table.changed();
             match shared.peer(source, Ask::Replication).await {
                 Ok(peer) => return relay(stream, peer, None::<&Shared>).await,
-                // MariaDB itself would wait for a second before its next try.
+                // Retry here, because MariaDB would wait a full second before reconnecting.
                 Err(error) => patience.wait(changed, error).await?,
             }
         }
@@ -371,13 +380,13 @@ async fn from_replica(shared: Arc<Shared>, stream: TcpStream) -> std::io::Result
     place.during(work).await
 }
 
-/// This node's supervisor wants the primary's files.
+/// Forwards a seed request from this node's supervisor to the primary.
 async fn from_copier(shared: Arc<Shared>, stream: UnixStream) -> std::io::Result<()> {
-    let Some((primary, _)) = shared.primary() else { return Err(other("the nodes run no database")) };
+    let Some((primary, _)) = shared.primary() else { return Err(other("the cluster does not manage this database")) };
     relay(stream, shared.peer(primary, Ask::Copy).await?, None::<&Shared>).await
 }
 
-/// Somebody at the port for the gates of other nodes.
+/// Authenticates a new connection on the peer port and dispatches it.
 async fn from_guest(
     both: Arc<Both<Arc<Shared>>>,
     acceptor: TlsAcceptor,
@@ -386,12 +395,12 @@ async fn from_guest(
 ) {
     match known(&both.main, acceptor, stream).await {
         Ok((stream, node, (kind, ask))) => both.of(kind).spawn(|shared| from_peer(shared, stream, node, ask)),
-        Err(error) => tracing::debug!(%error, "a connection to the gate ended"),
+        Err(error) => tracing::debug!(%error, "peer handshake failed"),
     }
     drop(guest);
 }
 
-/// Who it is, and what is asked for.
+/// Performs the TLS handshake, identifies the peer node and reads its request.
 async fn known(
     shared: &Shared,
     acceptor: TlsAcceptor,
@@ -404,14 +413,14 @@ async fn known(
             stream.get_ref().1.peer_certificates().and_then(|shown| elpis_tls::spki_pin(shown.first()?));
         let map = shared.map();
         let node = map.nodes.iter().find(|(_, known)| Some(&known.spki) == pin.as_ref()).map(|(id, _)| *id);
-        let node = node.ok_or_else(|| other("a key that belongs to no member"))?;
+        let node = node.ok_or_else(|| other("the peer's key does not belong to a cluster member"))?;
         let ask = wire::asked(&mut stream).await?;
         Ok::<_, std::io::Error>((stream, node, ask))
     };
-    timeout(BEGIN, begin).await.map_err(|_| other("no words in time"))?
+    timeout(BEGIN, begin).await.map_err(|_| other("the handshake timed out"))?
 }
 
-/// The gate of another node.
+/// Serves a request from another node's proxy.
 async fn from_peer(
     shared: Arc<Shared>,
     mut stream: TlsStream<TcpStream>,
@@ -441,7 +450,8 @@ async fn from_peer(
     place.during(work).await
 }
 
-/// The port at which MariaDB finds its source: the same again after a restart, if it is free.
+/// Binds the loopback port through which MariaDB reaches its source. Reuses the previous port after a restart
+/// if it is free.
 async fn replication_listener(data: &Path, kind: DatabaseKind) -> std::io::Result<TcpListener> {
     let file = data.join(match kind {
         DatabaseKind::Main => "run/gate/replication.port",

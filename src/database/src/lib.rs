@@ -1,19 +1,20 @@
-//! A node's copy of the database, and that of the history database: MariaDB's folder, settings and process, the statements
-//! of replication, copies from another node, and the gate through which all others reach the primary.
+//! Manages a node's copies of the main and history databases: MariaDB's files, configuration and process,
+//! replication, seeding from another node, and the proxy through which all clients reach the primary.
 //!
-//! It decides nothing: `elpis_cluster::database` says what to do next, [`run`] does it. The product's own tables are the
-//! store's; here are only those of the group itself and the fence, which a new primary writes before it opens.
+//! This crate makes no decisions: `elpis_cluster::database` chooses the next action, and [`run`] executes it.
+//! The application tables belong to the store. This crate only writes the replication group's own tables and
+//! the fence rows, which a new primary writes before it accepts connections.
 //!
-//! | what runs | file |
+//! | Component | File |
 //! |---|---|
-//! | the supervisor: looks, asks what to do, does it, reports | `supervisor.rs` |
-//! | rows that wait for an acknowledgement, the write probe | `rows.rs` |
-//! | copies for other nodes | `copy.rs` |
-//! | the purge of binary logs that no member needs | `logs.rs` |
-//! | room on the disk, the reserve file | `disk.rs` |
-//! | the comparison of a copy with the primary | `verify.rs` |
-//! | backups: made, compared, restored | `backup.rs` |
-//! | the gate, a process of its own | `gate.rs` |
+//! | Supervisor loop: observe, decide, act, report | `supervisor.rs` |
+//! | Writes that wait for an acknowledgement, including the write probe | `probe_writes.rs` |
+//! | Seeding of replicas | `seed.rs` |
+//! | Purging of binary logs that no member needs | `binlogs.rs` |
+//! | Free disk space and the reserve file | `disk.rs` |
+//! | Comparison of a replica with the primary | `verify.rs` |
+//! | Backup creation, verification and restore | `backup.rs` |
+//! | Database proxy (a separate process) | `proxy.rs` |
 
 pub mod backup;
 mod copy;
@@ -34,25 +35,25 @@ pub use supervisor::run;
 use elpis_node_api::DatabaseKind;
 use std::path::PathBuf;
 
-/// What a supervisor is started with.
+/// Configuration of a supervisor.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Data folder of the node.
+    /// The node's data directory.
     pub data: PathBuf,
-    /// Memory for MariaDB's pages, MiB.
+    /// Size of the InnoDB buffer pool in MiB.
     pub memory_mib: u32,
-    /// Bytes a second of a copy for another node, at most.
+    /// Maximum rate for seeding another node, in bytes per second.
     pub copy_bytes_per_s: u64,
-    /// Bytes of the reserve file; `None` = by the size of the disk.
+    /// Size of the reserve file in bytes. If `None`, it is derived from the disk size.
     pub reserve_bytes: Option<u64>,
 }
 
 impl Config {
-    /// What of it is for the server of this database.
+    /// Returns the configuration with the resource share of the given database.
     fn share(self, kind: DatabaseKind) -> Config {
         match kind {
             DatabaseKind::Main => self,
-            // It is asked for little, and seldom: the main one has to stay quick.
+            // The history database gets few and small queries, and the main database must stay fast.
             DatabaseKind::History => {
                 Config { memory_mib: (self.memory_mib / 4).clamp(32, 1024), reserve_bytes: Some(0), ..self }
             }
@@ -60,14 +61,14 @@ impl Config {
     }
 }
 
-/// What went wrong, in words for an operator.
+/// An error with a message for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{0}: {1}")]
     File(String, #[source] std::io::Error),
-    #[error("MariaDB refuses {0}: {1}")]
+    #[error("MariaDB error while {0}: {1}")]
     Sql(&'static str, #[source] sqlx::Error),
-    #[error("MariaDB does not answer within {0} ms ({1})")]
+    #[error("MariaDB did not respond within {0} ms ({1})")]
     Silent(u128, &'static str),
     #[error("{0}")]
     Other(String),

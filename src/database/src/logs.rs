@@ -1,21 +1,23 @@
-//! The server's binary logs: what is there, and throwing away what no member of the group needs.
+//! Lists the server's binary logs and purges those that no group member needs.
 
 use crate::Error;
 use crate::sql::{BINARY_LOGS, SAVED, Sql, begin_of, is_missing, purge_to, text};
 use elpis_cluster::database::{BinaryLog, Logs, Notes, Patience};
 use std::path::{Path, PathBuf};
 
-/// Logs that are looked into at a time; the newest always is: whatever is not looked at stays.
+/// Maximum number of logs inspected in one pass, oldest first. Logs that are not inspected are kept, and so
+/// is the newest.
 const MOST: usize = 64;
 
-/// What was there, and what went, in words.
+/// The state of the binary logs before a purge, and a summary if any were purged.
 #[derive(Debug)]
 pub(crate) struct Purged {
     pub(crate) before: Logs,
     pub(crate) said: Option<String>,
 }
 
-/// Throws away what no member needs, and no backup. `short`: hardly anything of the disk is free.
+/// Purges the binary logs that neither a group member nor the backup archive needs. `low_space` means that
+/// the disk is almost full.
 pub(crate) async fn purge(
     socket: PathBuf,
     data: PathBuf,
@@ -24,20 +26,20 @@ pub(crate) async fn purge(
 ) -> Result<Purged, Error> {
     let mut sql = Sql::new(socket);
     let mut logs = Vec::new();
-    let rows = sql.ask("a look at its binary logs", BINARY_LOGS).await?;
+    let rows = sql.ask("listing binary logs", BINARY_LOGS).await?;
     for (index, row) in rows.iter().enumerate() {
         let name = text(row, "Log_name");
         let bytes = text(row, "File_size").parse().unwrap_or(0);
-        // What is not looked into stays; the newest always does.
+        // Logs that are not inspected are kept, and so is the newest.
         let after = if index < MOST { after(&mut sql, &name).await? } else { u64::MAX };
         logs.push(BinaryLog { after, name, bytes });
     }
     let before = notes.held(&logs);
-    let notes = match sql.ask("a look at what is saved of its binary logs", SAVED).await {
+    let notes = match sql.ask("reading the binary log archive position", SAVED).await {
         Ok(rows) => {
             notes.and_backups(rows.first().and_then(|row| text(row, "seq").parse().ok()).unwrap_or(0))
         }
-        // Its tables are still to be made.
+        // The schema has not been created yet.
         Err(Error::Sql(_, error)) if is_missing(&error) => notes,
         Err(error) => return Err(error),
     };
@@ -49,19 +51,20 @@ pub(crate) async fn purge(
     sql.run_made("purging binary logs", purge_to(first)?).await?;
     let gone: Vec<&BinaryLog> = logs.iter().take_while(|log| log.name != first).collect();
     let mib = gone.iter().map(|log| log.bytes).fold(0, u64::saturating_add) >> 20;
-    let said = format!("{} binary logs with {mib} MiB went, all before {first}", gone.len());
+    let said = format!("purged {} binary logs ({mib} MiB) before {first}", gone.len());
     Ok(Purged { before, said: Some(said) })
 }
 
-/// The last sequence number before a log, which stands in its list of GTIDs.
+/// Returns the last sequence number before a log, read from the log's GTID list.
 async fn after(sql: &mut Sql, log: &str) -> Result<u64, Error> {
-    let rows = sql.ask_made("a look into a binary log", begin_of(log)?).await?;
+    let rows = sql.ask_made("reading binary log events", begin_of(log)?).await?;
     let list = rows.iter().find(|row| text(row, "Event_type") == "Gtid_list");
-    let list = list.ok_or_else(|| Error::Other(format!("binary log {log} has no list of GTIDs")))?;
+    let list = list.ok_or_else(|| Error::Other(format!("binary log {log} has no GTID list")))?;
     Ok(newest(&text(list, "Info")))
 }
 
-/// The newest sequence number of domain 0 in a list of GTIDs: one for each server that ever wrote.
+/// Returns the highest sequence number of domain 0 in a GTID list, which has one entry for each server that
+/// has ever written.
 fn newest(list: &str) -> u64 {
     let gtids = list.trim_matches(['[', ']']).split(',');
     gtids.map(crate::sql::sequence).max().unwrap_or(0)

@@ -1,57 +1,59 @@
-//! What the server shows.
+//! Queries the status of the database server.
 
 use crate::Error;
 use crate::sql::{REPLICA, SERVER, STUCK, Sql, WAITING, sequence, text};
 use elpis_cluster::database::Local;
 use elpis_node_api::NodeId;
 
-/// 1236: the source does not have our position, or an earlier one than ours is its last.
+/// Error 1236: the source does not have this replica's position, or the replica is ahead of the source.
 const DIVERGED: &str = "1236";
 
-/// What the applying thread stops with on a full disk: the system's own number, `ER_DISK_FULL`, `ER_ERROR_ON_WRITE`,
-/// `ER_GET_ERRNO`, `ER_RECORD_FILE_FULL`.
+/// Errors that stop the SQL thread on a full disk: `ENOSPC`, `ER_DISK_FULL`, `ER_ERROR_ON_WRITE`,
+/// `ER_GET_ERRNO` and `ER_RECORD_FILE_FULL`.
 const NO_ROOM: [&str; 5] = ["28", "1021", "1026", "1030", "1114"];
 
-/// What is worth a question.
+/// The optional status queries to run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
-    /// How it follows: it may have a source.
+    /// Whether to query the replication status, because the server may have a source.
     pub(crate) replica: bool,
-    /// Whether a commit waits for its acknowledgement: a row did not come back in time.
+    /// Whether to check for commits that are waiting for an acknowledgement, because a write did not complete
+    /// in time.
     pub(crate) waits: bool,
 }
 
-/// What only the supervisor needs.
+/// Status details that only the supervisor needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Aside {
-    /// A commit waits for its acknowledgement.
+    /// Whether a commit is waiting for an acknowledgement.
     pub(crate) waits: bool,
-    /// It will for ever.
+    /// Whether a commit is waiting for an acknowledgement that will never arrive.
     pub(crate) stuck: bool,
-    /// It has a source, whoever gave it that.
+    /// Whether a replication source is configured, regardless of who configured it.
     pub(crate) follows: bool,
-    /// It stopped to apply because it could not write.
+    /// Whether the SQL thread stopped because it could not write to disk.
     pub(crate) no_room: bool,
-    /// The port at which the replica looks for its source.
+    /// The port on which the replica connects to its source.
     pub(crate) port: u16,
 }
 
-/// Looks at a server that runs. `source`: whom it follows, when it follows somebody. `writes` and `same` are for the
-/// caller.
+/// Queries a running server. `source` is the node to report as its source if it is replicating. The caller
+/// fills in the results of the write probe and of the comparison with the primary.
 pub(crate) async fn look(
     sql: &mut Sql,
     instance: u64,
     source: Option<NodeId>,
     wanted: Wanted,
 ) -> Result<(Local, Aside), Error> {
-    let server = sql.ask("a look at its settings", SERVER).await?;
-    let server = server.first().ok_or_else(|| Error::Other("MariaDB shows no settings".to_owned()))?;
-    let replica = if wanted.replica { sql.ask("a look at replication", REPLICA).await? } else { Vec::new() };
-    let waits = wanted.waits && count(sql, "a look at waiting commits", WAITING).await? > 0;
-    let stuck = waits && count(sql, "a look at what commits wait for", STUCK).await? > 0;
+    let server = sql.ask("reading server variables", SERVER).await?;
+    let server = server.first().ok_or_else(|| Error::Other("MariaDB returned no server variables".to_owned()))?;
+    let replica = if wanted.replica { sql.ask("reading the replication status", REPLICA).await? } else { Vec::new() };
+    let waits = wanted.waits && count(sql, "counting waiting commits", WAITING).await? > 0;
+    let stuck = waits && count(sql, "counting stuck commits", STUCK).await? > 0;
     let on = |column: &str| text(server, column) == "1";
     let applied_seq = sequence(&text(server, "slave_pos"));
-    // With log_slave_updates whatever was applied is in the binary log, unless the copy came without one.
+    // With `log_slave_updates`, every applied transaction is in the binary log, except on a new copy that
+    // came without one.
     let binlog_seq = sequence(&text(server, "binlog_pos")).max(applied_seq);
     let mut local = Local {
         up: true,
@@ -82,7 +84,7 @@ pub(crate) async fn look(
     Ok((local, aside))
 }
 
-/// A number that is asked for; what is not there is none.
+/// Runs a query that returns a count. Returns 0 if there is no result.
 async fn count(sql: &mut Sql, doing: &'static str, question: &'static str) -> Result<u64, Error> {
     let rows = sql.ask(doing, question).await?;
     Ok(rows.first().and_then(|row| text(row, "n").parse().ok()).unwrap_or(0))

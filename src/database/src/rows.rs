@@ -1,5 +1,5 @@
-//! Rows that only have to be acknowledged. Each may hang for as long as nobody acknowledges, so each has a connection and
-//! a row of its own; a small number of them at a time.
+//! Writes whose only purpose is to be acknowledged. Each can block for as long as no replica acknowledges, so
+//! each uses its own connection and row. Only a small number run concurrently.
 
 use crate::Error;
 use crate::sql::{connect, fence};
@@ -13,35 +13,35 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Rows at a time.
+/// Maximum number of concurrent writes.
 const SLOTS: u16 = 12;
-/// A row that waits for so long is joined by another one: what a replica had received before it began to acknowledge is
-/// acknowledged only with the next transaction.
+/// Time after which a pending write is followed by another. Transactions that a replica received before it
+/// started acknowledging are only acknowledged together with the next one.
 const AGAIN: Duration = Duration::from_millis(300);
 
-/// What a row is for.
+/// The purpose of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The server writes.
+    /// Checks that the server can write.
     Probe,
-    /// The fence stands, and somebody else has it.
+    /// Writes the fence and confirms that a replica has received it.
     Fence { epoch: u64 },
-    /// Whoever may acknowledge does.
+    /// Confirms that the replicas that are allowed to acknowledge do so.
     Heartbeat,
-    /// Brings the acknowledgement of the ones before.
+    /// Triggers the acknowledgement of earlier writes.
     Nudge,
 }
 
-/// A row that was acknowledged, or failed.
+/// The result of a write that was acknowledged or failed.
 #[derive(Debug)]
 pub(crate) struct Written {
     pub(crate) purpose: Purpose,
-    /// What the supervisor was at when it asked.
+    /// The supervisor's write round when the write was started.
     pub(crate) turn: u64,
     pub(crate) done: Result<(), Error>,
 }
 
-/// The rows that are under way.
+/// The writes in progress.
 #[derive(Debug)]
 pub(crate) struct Rows {
     socket: PathBuf,
@@ -49,12 +49,12 @@ pub(crate) struct Rows {
     waiting: BTreeMap<u16, (Purpose, u64)>,
     done: mpsc::Sender<(u16, Written)>,
     last: Option<Instant>,
-    /// Connections that wait for their next row.
+    /// Idle connections, reused for later writes.
     idle: Arc<Mutex<Vec<MySqlConnection>>>,
 }
 
 impl Rows {
-    /// What ends comes out of `done`, and goes through [`Rows::ended`].
+    /// Creates the writer. Results are sent to `done` and must be passed to [`ProbeWriter::complete`].
     pub(crate) fn new(socket: PathBuf, done: mpsc::Sender<(u16, Written)>) -> Rows {
         Rows {
             socket,
@@ -66,14 +66,14 @@ impl Rows {
         }
     }
 
-    /// Gives all up: another server, or another way to acknowledge.
+    /// Abandons all writes, because the server instance or the acknowledgement mode has changed.
     pub(crate) fn clear(&mut self) {
         self.tasks = JoinSet::new();
         self.waiting.clear();
         (self.last, self.idle) = (None, Arc::default());
     }
 
-    /// A row that ended; one that was given up is none of ours.
+    /// Frees the slot of a finished write and returns its result, or `None` if the write had been abandoned.
     pub(crate) fn ended(&mut self, slot: u16, written: Written) -> Option<Written> {
         while self.tasks.try_join_next().is_some() {}
         let known = self.waiting.get(&slot) == Some(&(written.purpose, written.turn));
@@ -83,7 +83,8 @@ impl Rows {
         known.then_some(written)
     }
 
-    /// Writes a row, with the fence's in the same transaction; while it waits, others from time to time.
+    /// Starts a write. For a fence, `fence_rows` are written in the same transaction. While a write is
+    /// pending, repeated calls periodically start a nudge instead.
     pub(crate) fn write(&mut self, purpose: Purpose, turn: u64, rows: &[(String, u64)]) -> Result<(), Error> {
         let waits = self.waiting.values().any(|waiting| *waiting == (purpose, turn));
         let recent = self.last.is_some_and(|last| last.elapsed() < AGAIN);
@@ -112,12 +113,12 @@ impl Rows {
                     None => connect(socket).await?,
                 };
                 let asked = conn.execute(sqlx::raw_sql(AssertSqlSafe(text))).await;
-                asked.map_err(|error| Error::Sql("a row of the supervisor", error))?;
+                asked.map_err(|error| Error::Sql("writing a probe row", error))?;
                 idle.lock().unwrap_or_else(PoisonError::into_inner).push(conn);
                 Ok(())
             };
             let written = Written { purpose, turn, done: work.await };
-            // Nobody listens any more only at the end.
+            // The receiver is only dropped at shutdown.
             let _ = done.send((slot, written)).await;
         });
         Ok(())

@@ -1,4 +1,5 @@
-//! The server's process: in a group of its own, so that it outlives the node agent, which finds it again.
+//! The MariaDB server process. It runs in its own process group so that it outlives the node daemon, which
+//! adopts it again after a restart.
 
 use crate::folder::{Folder, as_user, program};
 use crate::{Config, Error};
@@ -9,34 +10,34 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A process that was killed is gone within this, unless the disk holds it.
+/// Maximum time for a killed process to exit, unless it is blocked on disk I/O.
 const GONE: Duration = Duration::from_secs(10);
 
-/// The process that runs, if one does.
+/// Handle to the server process, if one is running.
 #[derive(Debug)]
 pub(crate) struct Server {
     folder: Folder,
     process: Option<Process>,
-    /// While it is our child.
+    /// Set if this process spawned the server rather than adopting it.
     child: Option<tokio::process::Child>,
 }
 
 impl Server {
-    /// Finds what an earlier node agent left running.
+    /// Creates the handle, adopting a server that a previous node daemon left running.
     pub(crate) fn find(folder: Folder) -> Server {
         let process = adopt(&folder);
         if let Some(process) = &process {
-            tracing::info!(pid = process.pid(), "MariaDB runs already");
+            tracing::info!(pid = process.pid(), "MariaDB is already running");
         }
         Server { folder, process, child: None }
     }
 
-    /// Start time of the process, which tells it from every other; `None` = it does not run.
+    /// Returns the start time of the process, which uniquely identifies it, or `None` if it is not running.
     pub(crate) fn instance(&self) -> Option<u64> {
         self.process.as_ref().filter(|process| process.runs()).map(Process::started)
     }
 
-    /// Starts it; `master` = recovery keeps what nobody acknowledged.
+    /// Starts the server. With `as_primary`, crash recovery keeps unacknowledged transactions.
     pub(crate) fn start(&mut self, config: &Config, master: bool, server_id: u32) -> Result<(), Error> {
         if let Some(found) = adopt(&self.folder) {
             self.process = Some(found);
@@ -51,7 +52,7 @@ impl Server {
             .arg(format!("--init-rpl-role={}", if master { "MASTER" } else { "SLAVE" }))
             .arg(format!("--server-id={server_id}"))
             .args(as_user())
-            // It would tell systemd of itself, which listens to the node agent alone.
+            // Stop MariaDB from notifying systemd, which only accepts notifications from the node daemon.
             .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(failed)?)
@@ -61,28 +62,28 @@ impl Server {
         let pid = child.id().unwrap_or(0);
         let path = self.folder.pid_file();
         (self.process, self.child) = (Process::find(pid), Some(child));
-        // MariaDB writes it too, a moment later.
+        // MariaDB also writes this file, but slightly later.
         fs::write(&path, pid.to_string())
             .map_err(|e| Error::File(format!("cannot write {}", path.display()), e))
     }
 
-    /// SIGKILL: an orderly end would commit what nobody acknowledged.
+    /// Kills the server with SIGKILL. A clean shutdown would commit unacknowledged transactions.
     pub(crate) async fn kill(&mut self) -> Result<(), Error> {
         if let Some(process) = &self.process {
             process.kill();
             let gone = timeout(GONE, self.ended()).await;
-            return gone.map_err(|_| Error::Silent(GONE.as_millis(), "its end after SIGKILL"));
+            return gone.map_err(|_| Error::Silent(GONE.as_millis(), "waiting for it to exit after SIGKILL"));
         }
         Ok(())
     }
 
-    /// Waits for the end of the process that runs; for ever when none does.
+    /// Waits for the server process to exit. Never resolves if none is running.
     pub(crate) async fn ended(&mut self) {
         let Some(process) = &self.process else { return std::future::pending().await };
         if let Some(child) = &mut self.child {
             match child.wait().await {
-                Ok(status) => tracing::info!(%status, "MariaDB ended"),
-                Err(error) => tracing::warn!(%error, "MariaDB ended, nobody knows how"),
+                Ok(status) => tracing::info!(%status, "MariaDB exited"),
+                Err(error) => tracing::warn!(%error, "MariaDB exited with an unknown status"),
             }
         }
         process.ended().await;
@@ -90,7 +91,7 @@ impl Server {
     }
 }
 
-/// The process that the pid file names, if it is a server of this folder.
+/// Returns the process named in the PID file, if it is the server for this directory.
 fn adopt(folder: &Folder) -> Option<Process> {
     let pid = fs::read_to_string(folder.pid_file()).ok()?.trim().parse().ok()?;
     let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;

@@ -1,4 +1,4 @@
-//! Statements of administration, by the socket, as the account of the operating system.
+//! Administrative SQL statements, sent over the Unix socket and authenticated as the operating system user.
 
 use crate::Error;
 use crate::folder::user_name;
@@ -10,12 +10,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for an answer to a question.
+/// Timeout for a query.
 pub(crate) const QUESTION: Duration = Duration::from_millis(800);
-/// Longest wait for an order: `STOP SLAVE` waits for the transaction it applies.
+/// Timeout for a command. It is longer because `STOP SLAVE` waits for the transaction being applied.
 pub(crate) const ORDER: Duration = Duration::from_secs(10);
 
-/// One connection, made when it is needed; dropped after every failure, as an answer may still come.
+/// A lazily opened administrative connection. It is dropped after any failure, because a late response may
+/// still arrive on it.
 #[derive(Debug)]
 pub(crate) struct Sql {
     socket: PathBuf,
@@ -27,7 +28,7 @@ impl Sql {
         Sql { socket, conn: None }
     }
 
-    /// Another server than before.
+    /// Drops the connection, for example because the server has restarted.
     pub(crate) fn forget(&mut self) {
         self.conn = None;
     }
@@ -39,7 +40,7 @@ impl Sql {
         self.conn.as_mut().ok_or_else(|| Error::Other("no connection".to_owned()))
     }
 
-    /// Rows of a question. `doing` is for the error.
+    /// Runs a query and returns its rows. `operation` describes the query in error messages.
     pub(crate) async fn ask(
         &mut self,
         doing: &'static str,
@@ -60,7 +61,8 @@ impl Sql {
         done
     }
 
-    /// The same with a text that was put together here, as [`run_made`](Sql::run_made) takes it.
+    /// Runs a query that was built at run time, under the same rules as
+    /// [`execute_dynamic`](AdminConnection::execute_dynamic).
     pub(crate) async fn ask_made(
         &mut self,
         doing: &'static str,
@@ -69,17 +71,18 @@ impl Sql {
         self.rows(doing, AssertSqlSafe(text).into_sql_str()).await
     }
 
-    /// Carries an order out.
+    /// Executes a command.
     pub(crate) async fn run(&mut self, doing: &'static str, text: &'static str) -> Result<(), Error> {
         self.order(doing, text.into_sql_str()).await
     }
 
-    /// The same with the patience of a question.
+    /// Executes a command with the shorter query timeout.
     pub(crate) async fn run_soon(&mut self, doing: &'static str, text: &'static str) -> Result<(), Error> {
         self.ask(doing, text).await.map(|_| ())
     }
 
-    /// The same with a text that was put together here, from numbers and from texts that went through [`quoted`].
+    /// Executes a command that was built at run time. It may only interpolate numbers and strings returned by
+    /// [`quoted`].
     pub(crate) async fn run_made(&mut self, doing: &'static str, text: String) -> Result<(), Error> {
         self.order(doing, AssertSqlSafe(text).into_sql_str()).await
     }
@@ -97,57 +100,60 @@ impl Sql {
     }
 }
 
-/// A connection by the socket.
+/// Connects over the Unix socket.
 pub(crate) async fn connect(socket: PathBuf) -> Result<MySqlConnection, Error> {
     let options =
         MySqlConnectOptions::new().socket(socket).username(&user_name()?).disable_statement_logging();
-    options.connect().await.map_err(|error| Error::Sql("a connection", error))
+    options.connect().await.map_err(|error| Error::Sql("connecting", error))
 }
 
-/// No such database, or table.
+/// Returns whether the error means that a database or table does not exist.
 pub(crate) fn is_missing(error: &sqlx::Error) -> bool {
     let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
     error.is_some_and(|error| matches!(error.number(), 1049 | 1146))
 }
 
-/// A column as text; what is not there is empty.
+/// Returns a column as text, or an empty string if the column is missing or NULL.
 pub(crate) fn text(row: &MySqlRow, column: &str) -> String {
     row.try_get_unchecked::<Option<String>, _>(column).ok().flatten().unwrap_or_default()
 }
 
-/// A text as a literal: the accounts' names and passwords hold letters, digits and dashes, and nothing else is taken.
+/// Quotes `text` as an SQL literal. Only ASCII letters, digits and `-_./` are accepted, which covers all
+/// account names and passwords.
 pub(crate) fn quoted(text: &str) -> Result<String, Error> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
     if text.is_empty() || !text.chars().all(plain) {
         return Err(Error::Other(
-            "a name or password holds other signs than letters, digits and dashes".to_owned(),
+            "a name or password is empty or contains characters other than letters, digits and -_./".to_owned(),
         ));
     }
     Ok(format!("'{text}'"))
 }
 
-/// Everything the supervisor looks at, but replication.
+/// Selects all the state that the supervisor observes, except the replication status.
 pub(crate) const SERVER: &str = "SELECT @@read_only AS read_only, @@rpl_semi_sync_master_enabled AS semi_master, \
     @@rpl_semi_sync_slave_enabled AS semi_slave, @@gtid_binlog_pos AS binlog_pos, @@gtid_slave_pos AS slave_pos";
-/// How many commits wait for an acknowledgement: all of the server's counters are gathered for it.
+/// Counts the commits that are waiting for an acknowledgement. This is expensive, because the server collects
+/// all of its status counters.
 pub(crate) const WAITING: &str = "SELECT VARIABLE_VALUE AS n FROM information_schema.GLOBAL_STATUS \
     WHERE VARIABLE_NAME='RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS'";
-/// How many commits will wait for ever: their replica, by now all sent, connected after they had been written, and 3 s are
-/// enough for what it was sent to be acknowledged. It had received them before it acknowledged, or what it said was lost;
-/// nobody sends them again.
+/// Counts the commits that will never be acknowledged: the replica connected after they were written, has
+/// been sent everything, and has had 3 s to acknowledge. Either it received them before it started
+/// acknowledging, or its acknowledgement was lost. They will not be resent.
 pub(crate) const STUCK: &str = "SELECT COUNT(DISTINCT w.ID) AS n FROM information_schema.PROCESSLIST w \
     JOIN information_schema.PROCESSLIST d ON d.TIME_MS < w.TIME_MS \
     WHERE w.STATE='Waiting for semi-sync ACK from slave' AND d.TIME_MS >= 3000 \
     AND d.COMMAND LIKE 'Binlog Dump%' AND d.STATE LIKE '%has sent all binlog to slave%'";
 pub(crate) const REPLICA: &str = "SHOW ALL SLAVES STATUS";
-/// Up to which transaction the binary logs are saved beside backups; 0 = they need not be.
+/// Selects the sequence number up to which binary logs are archived with the backups, or 0 if they do not
+/// need to be archived.
 pub(crate) const SAVED: &str =
     "SELECT COALESCE(JSON_VALUE(value, '$.saved'), 0) AS seq FROM elpis.tjob_memory WHERE name='backup'";
 pub(crate) const BINARY_LOGS: &str = "SHOW BINARY LOGS";
 pub(crate) const DUMPS: &str = "SELECT ID AS id, USER AS user FROM information_schema.PROCESSLIST \
     WHERE COMMAND LIKE 'Binlog Dump%'";
 
-/// Tables of the group itself. `heartbeat`: rows that only have to change.
+/// Creates the replication group's own tables. The rows of `heartbeat` exist only to be updated.
 pub(crate) const TABLES: &str = "CREATE DATABASE IF NOT EXISTS elpis_group; \
     CREATE TABLE IF NOT EXISTS elpis_group.heartbeat (slot SMALLINT UNSIGNED NOT NULL PRIMARY KEY, \
     n BIGINT UNSIGNED NOT NULL) ENGINE=InnoDB";
@@ -158,17 +164,17 @@ pub(crate) const HAS_FENCE: &str = "SELECT COUNT(*) AS n FROM information_schema
 pub(crate) const ACCOUNTS: &str =
     "SELECT USER AS user FROM mysql.global_priv WHERE HOST='localhost' AND USER LIKE 'elpis-%'";
 
-/// A binary log's first events; its list of GTIDs is the second.
+/// Returns a query for the first events of a binary log. The second event is the GTID list.
 pub(crate) fn begin_of(log: &str) -> Result<String, Error> {
     Ok(format!("SHOW BINLOG EVENTS IN {} LIMIT 4", quoted(log)?))
 }
 
-/// Removes the binary logs before this one.
+/// Returns the statement that purges the binary logs before `log`.
 pub(crate) fn purge_to(log: &str) -> Result<String, Error> {
     Ok(format!("PURGE BINARY LOGS TO {}", quoted(log)?))
 }
 
-/// An account under which a node replicates.
+/// Returns the statements that create a node's replication account.
 pub(crate) fn replication_account(login: &Login) -> Result<String, Error> {
     let (user, password) = (quoted(&login.user)?, quoted(&login.password.0)?);
     Ok(format!(
@@ -177,7 +183,7 @@ pub(crate) fn replication_account(login: &Login) -> Result<String, Error> {
     ))
 }
 
-/// The schema of the product's tables.
+/// Returns the name of the schema that holds the application tables.
 pub(crate) const fn schema(kind: DatabaseKind) -> &'static str {
     match kind {
         DatabaseKind::Main => "elpis",
@@ -185,7 +191,8 @@ pub(crate) const fn schema(kind: DatabaseKind) -> &'static str {
     }
 }
 
-/// The account with which the nodes make their servers' accounts; in the history database the one that they all use.
+/// Returns the statements that create the administrative account, which nodes use to create accounts for
+/// their services. In the history database, all services use this account directly.
 pub(crate) fn admin_account(login: &Login, kind: DatabaseKind) -> Result<String, Error> {
     let (user, password) = (quoted(&login.user)?, quoted(&login.password.0)?);
     if kind == DatabaseKind::History {
@@ -202,7 +209,7 @@ pub(crate) fn admin_account(login: &Login, kind: DatabaseKind) -> Result<String,
     ))
 }
 
-/// Follow the source behind the gate's port on the loopback.
+/// Returns the statement that sets the replication source to the proxy's loopback port.
 pub(crate) fn change_master(port: u16, login: &Login) -> Result<String, Error> {
     Ok(format!(
         "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT={port}, MASTER_USER={}, MASTER_PASSWORD={}, \
@@ -212,7 +219,8 @@ pub(crate) fn change_master(port: u16, login: &Login) -> Result<String, Error> {
     ))
 }
 
-/// Fence rows as Raft has them; every one changes, so that the transaction is acknowledged by somebody.
+/// Returns the statement that writes the fence rows from Raft. It changes every row, so that there is always
+/// a transaction for a replica to acknowledge.
 pub(crate) fn fence(rows: &[(String, u64)]) -> Result<String, Error> {
     let mut text = "INSERT INTO elpis.cluster_fence (writer, session, incarnation) VALUES ".to_owned();
     for (index, (writer, session)) in rows.iter().enumerate() {
@@ -223,18 +231,18 @@ pub(crate) fn fence(rows: &[(String, u64)]) -> Result<String, Error> {
     Ok(text)
 }
 
-/// `server_id` under which a node's server writes nothing: an epoch's own transactions carry the epoch's number, so
-/// that no replica ever takes them for its own and skips them.
+/// Returns the `server_id` of a replica, under which nothing is ever written. Transactions carry the epoch
+/// number as their server ID, so a replica never mistakes them for its own and skips them.
 pub(crate) fn replica_id(node: NodeId) -> u32 {
     (1 << 31) | u32::try_from(node % (1 << 31)).unwrap_or(0)
 }
 
-/// `server_id` of an epoch's primary.
+/// Returns the `server_id` of the primary of an epoch.
 pub(crate) fn primary_id(epoch: u64) -> u32 {
     u32::try_from(epoch % (1 << 31)).unwrap_or(1).max(1)
 }
 
-/// Sequence number of domain 0 in a GTID position.
+/// Returns the sequence number of domain 0 in a GTID position, or 0 if there is none.
 pub(crate) fn sequence(position: &str) -> u64 {
     let of_domain = |gtid: &str| gtid.trim().strip_prefix("0-")?.split('-').nth(1)?.parse().ok();
     position.split(',').find_map(of_domain).unwrap_or(0)

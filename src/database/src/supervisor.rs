@@ -1,4 +1,5 @@
-//! The supervisor of a node's server: looks, asks what to do next, does it, reports.
+//! The supervisor of a node's database server. It runs a loop that observes the server, decides on the next
+//! action, executes it and reports the state.
 
 mod act;
 mod kept;
@@ -34,19 +35,20 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use verifying::Verifying;
 
-/// How often it looks when nothing happens, and while something is to be brought about.
+/// Poll interval while nothing is changing. `BUSY_POLL_INTERVAL` applies during a transition.
 const CALM: Duration = Duration::from_millis(200);
 const BUSY: Duration = Duration::from_millis(20);
-/// Rows that ended and are not looked at yet; fewer than this are under way.
+/// Capacity of the queue of write results. It exceeds the maximum number of concurrent writes.
 const QUEUE: usize = 32;
-/// Pause before what was received is applied again, after an error of a full disk.
+/// Delay before restarting the SQL thread after a disk-full error.
 const APPLY_AGAIN: Duration = Duration::from_secs(5);
-/// Pause after a failure.
+/// Delay after a failed action.
 const AGAIN: Duration = Duration::from_millis(150);
 
-/// Runs a node's copy of a database until the token is cancelled. The server itself goes on.
+/// Supervises a node's copy of a database until the stop token is cancelled. The server keeps running
+/// afterwards.
 pub async fn run(config: Config, mut wires: Wires) {
-    // Nothing happens here before the cluster runs its database itself.
+    // Wait for the first task, which arrives only if the cluster manages this database.
     let first = tokio::select! {
         () = wires.stop.cancelled() => return,
         first = wires.tasks.wait_for(Option::is_some) => first.is_ok(),
@@ -62,10 +64,10 @@ pub async fn run(config: Config, mut wires: Wires) {
         return;
     }
     if let Err(error) = folder.make() {
-        wires.events.say("database", &format!("{error}; this node has no copy of the database"));
+        wires.events.say("database", &format!("{error}; this node cannot host a copy of the database"));
         return;
     }
-    // Backups are of the main database.
+    // Only the main database has backups.
     let restores = wires.kind == DatabaseKind::Main;
     if restores && wires.stop.run_until_cancelled(backup::take(&folder, &wires.events)).await.is_none() {
         return;
@@ -118,45 +120,46 @@ struct Supervisor {
     sql: Sql,
     rows: Rows,
     source: kept::Source,
-    /// The server showed a source when it was asked last.
+    /// Whether the server reported a replication source at the last poll.
     follows: bool,
     kept: kept::Kept,
     events: Events,
     gate: GateOrders,
     local: Local,
-    /// The instance that has been looked at: `local` is its.
+    /// The server instance that has been polled successfully, which `local` describes.
     known: Option<u64>,
     memory: Memory,
-    /// Instance and epoch whose `server_id` the rows' connections have.
+    /// The instance and epoch whose `server_id` the probe writer's connections use.
     numbered: Option<(u64, u64)>,
-    /// Grows when rows that are under way prove nothing any more.
+    /// Incremented whenever the writes in progress stop proving anything, so that their results are ignored.
     turn: u64,
     probe: Probe,
-    /// When commits were seen that will wait for ever; nothing was acknowledged since.
+    /// When commits that can never be acknowledged were first seen. Cleared by the next acknowledgement.
     stuck: Option<Instant>,
     starts: Starts,
     copying: Option<Copying>,
-    /// Whether the copy's rows are the primary's, since it last began to follow.
+    /// The comparison of this replica with the primary since replication last started.
     verifying: Verifying,
     purging: Purging,
     settling: Settling,
     disk: disk::Watch,
     applied_again: Option<Instant>,
-    /// Accounts that are being made, or are there.
+    /// The state of account provisioning.
     accounts: Option<Accounts>,
-    /// Whether this history database takes no more samples, for want of room; `None` = not said there since it leads.
+    /// Whether writes to this history database are paused for lack of disk space. `None` if the flag has not
+    /// been written since the server became the primary.
     spares: Option<bool>,
-    /// The last look succeeded.
+    /// Whether the last poll succeeded.
     seen: bool,
-    /// The way to the source is cut on purpose.
+    /// Whether the route to the replication source is blocked on purpose.
     cut: bool,
-    /// What was complained about last.
+    /// The last action error that was reported, used to suppress duplicate events.
     complained: String,
-    /// Why the last copy, or its comparison, failed.
+    /// The reason why the last seed transfer or comparison failed.
     copy_failed: String,
 }
 
-/// Accounts on an instance, for what the cluster was then.
+/// Account provisioning for one server instance and one cluster context.
 struct Accounts {
     instance: u64,
     context: Arc<Context>,
@@ -207,12 +210,12 @@ impl Supervisor {
         }
     }
 
-    /// What to do next. A server that has not answered yet is only killed.
+    /// Chooses the next action. The only action for a server that has not responded yet is to kill it.
     async fn decide(&mut self, task: &Task) -> Option<Action> {
         if let Some(copying) = &self.copying {
             let is_other = matches!(task.order, Order::Rebuild { primary } if primary != copying.primary);
             if is_other || task.order == Order::Kill {
-                // Another one's files are wanted by now, or none.
+                // Cancel the transfer, because the primary has changed or no copy is needed any more.
                 self.copying = None;
             }
             return None;
@@ -221,13 +224,14 @@ impl Supervisor {
         if follows && self.local.connected && self.local.sql && !self.local.broken {
             self.verify(&task.context.admin);
         } else if self.seen || !follows {
-            // One look that is not answered says nothing: a comparison has a limit of its own.
+            // A single failed poll does not cancel the comparison, which has its own timeout.
             self.verifying.stop();
         }
         if self.server.instance().is_some() && self.known.is_none() && task.order != Order::Kill {
             return None;
         }
-        // A server that does not answer now is not looked at with old eyes; only one that led is killed.
+        // Do not act on stale state while the server is unresponsive. The exception is a former primary,
+        // which must be killed.
         let led =
             matches!(task.order, Order::Follow { .. }) && (self.local.semi_master || !self.local.read_only);
         if self.server.instance().is_some() && !self.seen && task.order != Order::Kill && !led {
@@ -257,14 +261,16 @@ impl Supervisor {
         action
     }
 
-    /// The gate lets statements in only while this server leads; replication is `act`'s.
+    /// Updates the proxy's traffic policy. Statements are allowed only while this server is the primary. The
+    /// replication source is chosen by `execute_action`.
     fn direct_traffic(&mut self, task: &Task) {
         let order = &task.order;
         let serve = match order {
             Order::Lead { epoch, .. } if self.local.up && self.memory.leading == Some(*epoch) => Some(*epoch),
             _ => None,
         };
-        // A node agent that has just started does not know yet whether it leads: the gate goes on as it was told.
+        // A node daemon that has just started does not know yet whether its server is the primary, so leave
+        // the proxy's existing policy in place.
         let unheard = task.newest == (0, 0);
         let undecided = (unheard || matches!(order, Order::Lead { .. })) && self.server.instance().is_some();
         if undecided && serve.is_none() && self.gate.now().is_none() {
@@ -279,12 +285,12 @@ impl Supervisor {
         self.gate.set(&Traffic { number: 0, serve, source, refuse, slow_ms });
     }
 
-    /// The server runs as the primary.
+    /// Returns whether the server is running as the primary.
     fn works_as_primary(&self, order: &Order) -> bool {
         matches!(order, Order::Lead { .. }) && self.local.up
     }
 
-    /// Nothing that a full disk brings about is seen.
+    /// Returns whether the server shows none of the symptoms of a full disk.
     fn well(&self) -> bool {
         let local = &self.local;
         local.up
@@ -302,7 +308,7 @@ impl Supervisor {
         wires.reports.send_replace(Some(Told { term, order, report, disks }));
     }
 
-    /// Something is under way that is worth a look soon.
+    /// Returns whether a transition is in progress, so that the server should be polled again soon.
     fn restless(&self, order: &Order) -> bool {
         let starting = self.server.instance().is_some() && self.known.is_none();
         let unfinished = match order {
@@ -320,14 +326,14 @@ impl Supervisor {
 
     fn complain(&mut self, action: &Action, error: &Error) {
         let text = format!("{action:?}: {error}");
-        tracing::warn!(%error, ?action, "not done");
+        tracing::warn!(%error, ?action, "database action failed");
         if self.complained != text {
             self.events.say("database", &text);
             self.complained = text;
         }
     }
 
-    /// Compares the copy with the primary, once since it began to follow.
+    /// Compares the replica with the primary, once each time replication starts.
     fn verify(&mut self, admin: &Login) {
         if self.verifying.due() {
             let gate = self.config.data.join(self.folder.kind().socket());
@@ -337,7 +343,8 @@ impl Supervisor {
         }
     }
 
-    /// Every few seconds, perhaps for days: said once.
+    /// Logs a seed or comparison failure. It can recur every few seconds for days, so an event is emitted
+    /// only when the message changes.
     fn copy_trouble(&mut self, text: String) {
         tracing::warn!("{text}");
         if self.copy_failed != text {
@@ -353,12 +360,12 @@ impl Supervisor {
                 self.events.say("database", &said);
             }
             Some(Err(error)) => {
-                self.copy_trouble(format!("the copy failed: {error}; it is tried again"));
+                self.copy_trouble(format!("failed to copy the database from the primary: {error}; retrying"));
             }
             None => {}
         }
     }
 }
 
-/// Nodes as a set, for the gate.
+/// A set of nodes in the proxy's traffic policy.
 type Nodes = BTreeSet<NodeId>;

@@ -1,5 +1,6 @@
-//! Whether a copy's rows are the primary's: both are read at one and the same position. Only then may a copy
-//! acknowledge: replication alone would not notice a row that is missing.
+//! Compares a replica's rows with the primary's by reading both at the same GTID position. A replica may
+//! acknowledge commits only after passing this check, because replication alone would not detect a missing
+//! row.
 
 use crate::Error;
 use crate::sql::{Sql, connect, sequence, text};
@@ -10,14 +11,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Rows of a table that are compared: the newest by key, where there are more.
+/// Maximum number of rows compared per table. In larger tables, the rows with the highest primary keys are
+/// compared.
 const ROWS: u32 = 20_000;
-/// The whole comparison, and the wait for a position.
+/// Timeout for the whole comparison. `CATCH_UP_TIMEOUT` limits the wait for the replica to reach the
+/// primary's position.
 const LIMIT: Duration = Duration::from_secs(120);
 const REACH: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Tables of the schema in use, with their columns and keys, each as a list in order.
+/// Selects the tables of the current schema, each with ordered lists of its columns and primary key columns.
 const TABLES: &str = "SELECT c.TABLE_NAME AS name, \
     GROUP_CONCAT(CONCAT('COALESCE(CAST(`', c.COLUMN_NAME, '` AS BINARY),''~'')') ORDER BY c.ORDINAL_POSITION) AS columns, \
     (SELECT GROUP_CONCAT(CONCAT('`', k.COLUMN_NAME, '` DESC') ORDER BY k.ORDINAL_POSITION) \
@@ -27,8 +30,8 @@ const TABLES: &str = "SELECT c.TABLE_NAME AS name, \
     ON t.TABLE_SCHEMA=c.TABLE_SCHEMA AND t.TABLE_NAME=c.TABLE_NAME \
     WHERE c.TABLE_SCHEMA=DATABASE() AND t.TABLE_TYPE='BASE TABLE' GROUP BY c.TABLE_NAME ORDER BY c.TABLE_NAME";
 
-/// Compares the copy behind `socket`, which follows, with the primary behind the gate; replication goes on afterwards.
-/// The answer is the tables that differ.
+/// Compares the replica at `socket` with the primary, reached through the proxy, and then resumes
+/// replication. Returns the names of the tables that differ.
 pub(crate) async fn verify(
     socket: PathBuf,
     gate: PathBuf,
@@ -37,9 +40,9 @@ pub(crate) async fn verify(
 ) -> Result<Vec<String>, Error> {
     let mut local = Sql::new(socket.clone());
     let compared = timeout(LIMIT, compare(&mut local, socket, gate, admin, schema)).await;
-    // Whatever came of it.
-    local.run("replication", "START SLAVE").await?;
-    compared.unwrap_or_else(|_| Err(Error::Silent(LIMIT.as_millis(), "comparing rows")))
+    // Resume replication regardless of the result.
+    local.run("resuming replication", "START SLAVE").await?;
+    compared.unwrap_or_else(|_| Err(Error::Silent(LIMIT.as_millis(), "comparing rows with the primary")))
 }
 
 async fn compare(
@@ -49,17 +52,17 @@ async fn compare(
     admin: Login,
     schema: &'static str,
 ) -> Result<Vec<String>, Error> {
-    let failed = |error| Error::Sql("a look at the primary's rows", error);
+    let failed = |error| Error::Sql("reading the primary's rows", error);
     let begin = Instant::now();
     let options = MySqlConnectOptions::new().socket(gate).username(&admin.user).password(&admin.password.0);
     let mut primary = options.database(schema).disable_statement_logging().connect().await.map_err(failed)?;
-    // First this copy stands still: the primary's position is then not before it.
-    local.run("standing still", "STOP SLAVE").await?;
+    // Stop the replica first, so that the primary's snapshot cannot be behind it.
+    local.run("stopping replication", "STOP SLAVE").await?;
     primary.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await.map_err(failed)?;
     primary.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT").await.map_err(failed)?;
     let position = snapshot(&mut primary).await?;
     let until = format!("START SLAVE UNTIL MASTER_GTID_POS='{position}'");
-    local.run_made("going on to the primary's position", until).await?;
+    local.run_made("catching up with the primary", until).await?;
     stands_at(local, sequence(&position)).await?;
     let reached_ms = begin.elapsed().as_millis();
     let mut here = connect(socket).await?;
@@ -73,17 +76,17 @@ async fn compare(
             differ.push(name);
         }
     }
-    // Milliseconds since it began, to tell a slow step by.
+    // The timings are cumulative milliseconds since the start, to help identify a slow step.
     let rows_ms = begin.elapsed().as_millis();
-    tracing::info!(%position, reached_ms, tables_ms, rows_ms, ?differ, "rows compared with the primary's");
+    tracing::info!(%position, reached_ms, tables_ms, rows_ms, ?differ, "compared rows with the primary");
     let _ = primary.close().await;
     let _ = here.close().await;
     Ok(differ)
 }
 
-/// Binary log and position in it of the transaction that has just begun.
+/// Returns the binary log file and offset of the current transaction's snapshot.
 pub(crate) async fn coordinates(primary: &mut MySqlConnection) -> Result<(String, u64), Error> {
-    let failed = |error| Error::Sql("a look at the primary's position", error);
+    let failed = |error| Error::Sql("reading the snapshot position", error);
     let rows = sqlx::raw_sql("SHOW STATUS LIKE 'binlog_snapshot_%'")
         .fetch_all(&mut *primary)
         .await
@@ -94,59 +97,60 @@ pub(crate) async fn coordinates(primary: &mut MySqlConnection) -> Result<(String
     };
     let (file, at) = (of("binlog_snapshot_file"), of("binlog_snapshot_position"));
     let plain = file.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-');
-    let at: u64 = at.parse().map_err(|_| Error::Other("the primary names no position".to_owned()))?;
+    let at: u64 = at.parse().map_err(|_| Error::Other("the server reported no snapshot position".to_owned()))?;
     if !plain {
-        return Err(Error::Other(format!("the primary's log has an odd name: {file:?}")));
+        return Err(Error::Other(format!("the server reported an invalid binary log name: {file:?}")));
     }
     Ok((file, at))
 }
 
-/// Position of the transaction that has just begun.
+/// Returns the GTID position of the current transaction's snapshot.
 async fn snapshot(primary: &mut MySqlConnection) -> Result<String, Error> {
-    let failed = |error| Error::Sql("a look at the primary's position", error);
+    let failed = |error| Error::Sql("reading the primary's GTID position", error);
     let (file, at) = coordinates(primary).await?;
     let question = format!("SELECT BINLOG_GTID_POS('{file}', {at}) AS position");
     let row = sqlx::raw_sql(AssertSqlSafe(question)).fetch_one(primary).await.map_err(failed)?;
     let position = text(&row, "position");
     match position.chars().all(|c| c.is_ascii_digit() || c == '-' || c == ',') && !position.is_empty() {
         true => Ok(position),
-        false => Err(Error::Other("the primary's position is in no log any more".to_owned())),
+        false => Err(Error::Other("the primary's position is no longer in its binary logs".to_owned())),
     }
 }
 
-/// Waits until the copy has applied exactly so much, and applies no more.
+/// Waits until the replica has stopped applying, and checks that it stopped exactly at `seq`.
 async fn stands_at(local: &mut Sql, seq: u64) -> Result<(), Error> {
     let begin = Instant::now();
     loop {
-        let rows = local.ask("a look at replication", crate::sql::REPLICA).await?;
-        let row = rows.first().ok_or_else(|| Error::Other("this copy follows nobody".to_owned()))?;
+        let rows = local.ask("reading the replication status", crate::sql::REPLICA).await?;
+        let row = rows.first().ok_or_else(|| Error::Other("this replica has no replication source".to_owned()))?;
         if text(row, "Slave_SQL_Running") == "No" {
-            let position = local.ask("a look at its position", "SELECT @@gtid_slave_pos AS position").await?;
+            let position = local.ask("reading the replication position", "SELECT @@gtid_slave_pos AS position").await?;
             let at = position.first().map(|row| sequence(&text(row, "position"))).unwrap_or(0);
             return match at == seq {
                 true => Ok(()),
-                false => Err(Error::Other(format!("it stands at {at}, the primary at {seq}"))),
+                false => Err(Error::Other(format!("the replica stopped at sequence number {at}, but the primary's snapshot is at {seq}"))),
             };
         }
         if begin.elapsed() > REACH {
-            return Err(Error::Silent(REACH.as_millis(), "going on to the primary's position"));
+            return Err(Error::Silent(REACH.as_millis(), "catching up with the primary"));
         }
         sleep(LOOK).await;
     }
 }
 
-/// Each table with the question for its count and checksum, over its `newest` rows or all.
+/// Returns each table's name and a query for its row count and checksum. `max_rows` limits each query to the
+/// newest rows.
 pub(crate) async fn questions(
     primary: &mut MySqlConnection,
     newest: Option<u32>,
 ) -> Result<Vec<(String, String)>, Error> {
-    let failed = |error| Error::Sql("a look at its tables", error);
+    let failed = |error| Error::Sql("listing tables", error);
     primary.execute("SET SESSION group_concat_max_len=1000000").await.map_err(failed)?;
     let rows = sqlx::raw_sql(TABLES).fetch_all(primary).await.map_err(failed)?;
     let of = |row: &sqlx::mysql::MySqlRow| {
         let (name, columns, keys) = (text(row, "name"), text(row, "columns"), text(row, "keys_desc"));
         let order = if keys.is_empty() { String::new() } else { format!(" ORDER BY {keys}") };
-        // A small one whole: the newest of a table are put into one of their own, for a while.
+        // Read small tables in full, because selecting the newest rows requires a temporary table.
         let small = |most: &u32| text(row, "about").parse().is_ok_and(|about: u32| about < most / 2);
         let rows = match newest.filter(|most| !small(most)) {
             None => format!("`{name}`"),
@@ -160,8 +164,8 @@ pub(crate) async fn questions(
     Ok(rows.iter().map(of).collect())
 }
 
-/// The answer: rows, a blank, checksum.
+/// Runs a checksum query. Returns the row count and the checksum, separated by a space.
 pub(crate) async fn sum(conn: &mut MySqlConnection, question: &str) -> Result<String, Error> {
     let asked = sqlx::raw_sql(AssertSqlSafe(question.to_owned())).fetch_one(conn).await;
-    asked.map(|row| text(&row, "sum")).map_err(|error| Error::Sql("a look at a table's rows", error))
+    asked.map(|row| text(&row, "sum")).map_err(|error| Error::Sql("computing a table checksum", error))
 }

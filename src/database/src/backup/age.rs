@@ -1,7 +1,8 @@
-//! The format of `age` (age-encryption.org/v1) with its X25519 keys, so that an operator can open a backup without this
-//! program: `age -d -i KEYFILE data.age | gunzip | mbstream -x`.
+//! The `age` file format (age-encryption.org/v1) with X25519 keys. Using a standard format lets an operator
+//! decrypt a backup without Elpis: `age -d -i KEYFILE data.age | gunzip | mbstream -x`.
 //!
-//! The primitives are those of aws-lc-rs, as everywhere in the product; here is only the order in which they are used.
+//! The cryptographic primitives come from aws-lc-rs, as everywhere else in Elpis. This module only combines
+//! them.
 
 use super::bech32;
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -15,25 +16,25 @@ use std::io::{BufRead, Error, ErrorKind, Read, Result, Write};
 const INTRO: &str = "age-encryption.org/v1";
 const STANZA: &str = "X25519";
 const WRAP: &[u8] = b"age-encryption.org/v1/X25519";
-/// Plain bytes of a piece, and what each piece has beside them.
+/// Plaintext bytes per chunk. Each chunk is followed by an authentication tag of `TAG_LEN` bytes.
 const PIECE: usize = 64 * 1024;
 const TAG: usize = 16;
-/// Bytes of a line of base64; a shorter one is the last.
+/// Length of a full base64 line. A shorter line ends the stanza body.
 const COLUMNS: usize = 64;
-/// Most bytes of a header that are read.
+/// Maximum header size in bytes.
 const HEADER: usize = 16 * 1024;
 
-/// Whoever has it can read what is sealed for its [`Recipient`].
+/// A private key, which decrypts files encrypted for its [`Recipient`].
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret([u8; 32]);
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(..)")
+        f.write_str("SecretKey(..)")
     }
 }
 
-/// The public half of a key.
+/// A public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recipient([u8; 32]);
 
@@ -42,41 +43,42 @@ fn odd(why: &str) -> Error {
 }
 
 fn failed<E>(_: E) -> Error {
-    Error::other("the cryptography of this program refuses its work")
+    Error::other("cryptographic operation failed")
 }
 
 impl Secret {
-    /// A new one.
+    /// Generates a random key.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// If the system's random number generator fails.
     pub fn random() -> Result<Secret> {
         Ok(Secret(random()?))
     }
 
-    /// From any 32 secret bytes.
+    /// Creates a key from any 32 secret bytes.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Secret {
         Secret(bytes)
     }
 
-    /// `AGE-SECRET-KEY-1…`.
+    /// Encodes the key as `AGE-SECRET-KEY-1…`.
     #[must_use]
     pub fn text(&self) -> String {
         bech32::encode("age-secret-key-", &self.0).to_uppercase()
     }
 
-    /// The first key in a text; lines with # are remarks. `None` = there is none.
+    /// Parses the first key in `text`, skipping blank lines and `#` comments. Returns `None` if there is no
+    /// valid key.
     #[must_use]
     pub fn read(text: &str) -> Option<Secret> {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         bech32::decode("age-secret-key-", &lines.next()?.to_lowercase()).map(Secret)
     }
 
-    /// Its public half.
+    /// Returns the public key.
     ///
     /// # Errors
-    /// Never with a key of this kind.
+    /// Only if the cryptography library rejects the key, which does not happen with X25519 keys.
     pub fn recipient(&self) -> Result<Recipient> {
         let public = self.private()?.compute_public_key().map_err(failed)?;
         public.as_ref().try_into().map(Recipient).map_err(failed)
@@ -86,22 +88,22 @@ impl Secret {
         PrivateKey::from_private_key(&X25519, &self.0).map_err(failed)
     }
 
-    /// What both halves agree on, made into a key for one file.
+    /// Derives the key that wraps the file key from the X25519 shared secret.
     fn wrapping(&self, other: &[u8; 32], share: &[u8; 32], recipient: &Recipient) -> Result<[u8; 32]> {
         let salt = [*share, recipient.0].concat();
         let public = UnparsedPublicKey::new(&X25519, other);
-        agree(&self.private()?, public, odd("a key in it is none"), |agreed| Ok(derive(agreed, &salt, WRAP)))
+        agree(&self.private()?, public, odd("the header contains an invalid key"), |agreed| Ok(derive(agreed, &salt, WRAP)))
     }
 }
 
 impl Recipient {
-    /// `age1…`.
+    /// Encodes the key as `age1…`.
     #[must_use]
     pub fn text(&self) -> String {
         bech32::encode("age", &self.0)
     }
 
-    /// `None` = it is no public key.
+    /// Parses a public key. Returns `None` if it is invalid.
     #[must_use]
     pub fn read(text: &str) -> Option<Recipient> {
         bech32::decode("age", text.trim()).map(Recipient)
@@ -110,7 +112,7 @@ impl Recipient {
 
 fn random<const N: usize>() -> Result<[u8; N]> {
     let mut bytes = [0; N];
-    rand::fill(&mut bytes).map_err(|_| Error::other("the system gives no randomness"))?;
+    rand::fill(&mut bytes).map_err(|_| Error::other("the system's random number generator failed"))?;
     Ok(bytes)
 }
 
@@ -122,7 +124,7 @@ fn mac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     out
 }
 
-/// HKDF-SHA256 for one block.
+/// Computes one output block of HKDF-SHA256.
 fn derive(secret: &[u8], salt: &[u8], purpose: &[u8]) -> [u8; 32] {
     mac(&mac(salt, &[secret]), &[purpose, &[1]])
 }
@@ -131,7 +133,7 @@ fn cipher(key: &[u8; 32]) -> Result<LessSafeKey> {
     UnboundKey::new(&CHACHA20_POLY1305, key).map(LessSafeKey::new).map_err(failed)
 }
 
-/// Of the piece with this number.
+/// Returns the nonce for the chunk with the given number.
 fn nonce(number: u64, last: bool) -> Nonce {
     let mut nonce = [0; NONCE_LEN];
     nonce[3..11].copy_from_slice(&number.to_be_bytes());
@@ -139,7 +141,8 @@ fn nonce(number: u64, last: bool) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-/// Seals what is written to it. Without [`finish`](Seal::finish) the result is known to be incomplete.
+/// An encrypting writer. Unless [`finish`](Encryptor::finish) is called, readers detect the output as
+/// truncated.
 pub(super) struct Seal<W> {
     to: W,
     key: LessSafeKey,
@@ -174,13 +177,13 @@ impl<W: Write> Seal<W> {
         let nonce = nonce(self.number, last);
         self.key.seal_in_place_append_tag(nonce, Aad::empty(), &mut self.piece).map_err(failed)?;
         let written = self.to.write_all(&self.piece);
-        // Also after an error: whoever compresses may still write when he is dropped.
+        // Advance even after an error, because the compressor may write again when it is dropped.
         self.number += 1;
         self.piece.clear();
         written
     }
 
-    /// Writes the end.
+    /// Writes the final chunk and returns the inner writer.
     pub(super) fn finish(mut self) -> Result<W> {
         self.send(true)?;
         Ok(self.to)
@@ -189,7 +192,8 @@ impl<W: Write> Seal<W> {
 
 impl<W: Write> Write for Seal<W> {
     fn write(&mut self, bytes: &[u8]) -> Result<usize> {
-        // A full piece waits: only when more comes it is not the last.
+        // Keep a full chunk buffered until more data arrives. Only then is it known not to be the final
+        // chunk.
         if self.piece.len() == PIECE && !bytes.is_empty() {
             self.send(false)?;
         }
@@ -203,21 +207,24 @@ impl<W: Write> Write for Seal<W> {
     }
 }
 
-/// Opens what was sealed. Each piece is proved before a byte of it is given out, and the end is known to be the end.
+/// A decrypting reader. It authenticates each chunk before returning any of its bytes, and detects
+/// truncation.
 pub(super) struct Open<R> {
     from: R,
     key: LessSafeKey,
     number: u64,
     plain: Vec<u8>,
     at: usize,
-    /// The first byte of the next piece.
+    /// The first byte of the next chunk.
     ahead: Option<u8>,
     ended: bool,
 }
 
 impl<R: BufRead> Open<R> {
+    /// Reads the header and prepares to decrypt the payload.
+    ///
     /// # Errors
-    /// `PermissionDenied` when none of the keys opens it.
+    /// `PermissionDenied` if none of the keys can decrypt the file.
     pub(super) fn new(mut from: R, secrets: &[Secret]) -> Result<Open<R>> {
         let file_key = header(&mut from, secrets)?;
         let mut salt = [0; 16];
@@ -234,16 +241,16 @@ impl<R: BufRead> Open<R> {
     }
 
     fn next(&mut self) -> Result<()> {
-        let first = self.ahead.take().ok_or_else(|| odd("it is cut off"))?;
+        let first = self.ahead.take().ok_or_else(|| odd("the file is truncated"))?;
         self.plain.clear();
         self.plain.push(first);
         self.from.by_ref().take((PIECE + TAG - 1) as u64).read_to_end(&mut self.plain)?;
         self.ahead = self.byte()?;
         let last = self.ahead.is_none();
         let opened = self.key.open_in_place(nonce(self.number, last), Aad::empty(), &mut self.plain);
-        let length = opened.map_err(|_| odd("it is damaged or cut off"))?.len();
+        let length = opened.map_err(|_| odd("the file is corrupt or truncated"))?.len();
         if length == 0 && self.number > 0 {
-            return Err(odd("its last piece is empty"));
+            return Err(odd("the file's final chunk is empty"));
         }
         self.plain.truncate(length);
         (self.at, self.ended, self.number) = (0, last, self.number + 1);
@@ -263,18 +270,18 @@ impl<R: BufRead> Read for Open<R> {
     }
 }
 
-/// Reads the header, and gives the file's key if one of these opens it.
+/// Reads the header and returns the file key, if one of `secrets` can unwrap it.
 fn header(from: &mut impl BufRead, secrets: &[Secret]) -> Result<[u8; 16]> {
     let mut text = String::new();
     let mut line = |text: &mut String| -> Result<String> {
         let begin = text.len();
         from.by_ref().take((HEADER - begin.min(HEADER)) as u64).read_line(text)?;
         let line =
-            text[begin..].strip_suffix('\n').ok_or_else(|| odd("its header is cut off or too long"))?;
+            text[begin..].strip_suffix('\n').ok_or_else(|| odd("the header is truncated or too long"))?;
         Ok(line.to_owned())
     };
     if line(&mut text)? != INTRO {
-        return Err(odd("it is no file of age"));
+        return Err(odd("not an age file"));
     }
     let mut wrapped: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
     let mut next = line(&mut text)?;
@@ -284,7 +291,7 @@ fn header(from: &mut impl BufRead, secrets: &[Secret]) -> Result<[u8; 16]> {
         }
         let words: Vec<String> = next.split(' ').map(str::to_owned).collect();
         if words.first().is_none_or(|word| word != "->") {
-            return Err(odd("its header is damaged"));
+            return Err(odd("the header is corrupt"));
         }
         let mut body = String::new();
         loop {
@@ -297,7 +304,7 @@ fn header(from: &mut impl BufRead, secrets: &[Secret]) -> Result<[u8; 16]> {
         if let [_, kind, share] = words.as_slice()
             && kind == STANZA
         {
-            let plain = |text: &str| BASE64.decode(text).map_err(|_| odd("its header is damaged"));
+            let plain = |text: &str| BASE64.decode(text).map_err(|_| odd("the header is corrupt"));
             wrapped.push((plain(share)?, plain(&body)?));
         }
         next = line(&mut text)?;
@@ -310,14 +317,14 @@ fn header(from: &mut impl BufRead, secrets: &[Secret]) -> Result<[u8; 16]> {
             let key = cipher(&secret.wrapping(&share, &share, &recipient)?)?;
             let mut body = body.clone();
             let Ok(opened) = key.open_in_place(nonce(0, false), Aad::empty(), &mut body) else { continue };
-            let file_key: [u8; 16] = (&*opened).try_into().map_err(|_| odd("its header is damaged"))?;
+            let file_key: [u8; 16] = (&*opened).try_into().map_err(|_| odd("the header is corrupt"))?;
             let key = hmac::Key::new(hmac::HMAC_SHA256, &derive(&file_key, &[], b"header"));
-            let sum = BASE64.decode(&sum).map_err(|_| odd("its header is damaged"))?;
+            let sum = BASE64.decode(&sum).map_err(|_| odd("the header is corrupt"))?;
             let same = hmac::verify(&key, &text.as_bytes()[..signed], &sum);
-            return same.map(|()| file_key).map_err(|_| odd("its header is damaged"));
+            return same.map(|()| file_key).map_err(|_| odd("the header is corrupt"));
         }
     }
-    Err(Error::new(ErrorKind::PermissionDenied, "it was sealed for other keys"))
+    Err(Error::new(ErrorKind::PermissionDenied, "the file was encrypted for different keys"))
 }
 
 #[cfg(test)]
@@ -361,7 +368,7 @@ mod tests {
             bent[at] ^= 1;
             assert!(open(&bent, std::slice::from_ref(&key)).is_err(), "byte {at}");
         }
-        // At the border of a piece as well.
+        // Truncate at a chunk boundary too.
         let border = sealed.len() - 100 - TAG;
         for length in [0, 10, 150, border, border + 1, sealed.len() - 1] {
             assert!(open(&sealed[..length], std::slice::from_ref(&key)).is_err(), "{length} bytes");
@@ -390,7 +397,7 @@ mod tests {
         drop(packed);
     }
 
-    /// Made by age 1.1.1: its keys and its files are ours.
+    /// The key and file fixtures were created by age 1.1.1.
     #[test]
     fn age_itself_is_understood() {
         let key = Secret::read(include_str!("age/key.txt")).unwrap();

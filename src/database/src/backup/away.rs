@@ -1,4 +1,4 @@
-//! Another machine that keeps backups: files with names, each there when it is whole.
+//! Remote backup storage: a common interface to named files on S3 and SFTP servers.
 
 use super::bucket::Bucket;
 use super::ssh::Ssh;
@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// Longest request with its answer.
+/// Timeout for a request and its response.
 pub(super) const ANSWER: Duration = Duration::from_secs(30);
-/// Without a byte for so long an answer is given up.
+/// Time without data after which a response is aborted.
 pub(super) const SILENCE: Duration = Duration::from_secs(30);
-/// Pauses before a request is sent again; a person may wait for the first ones.
+/// Delays between retries. The first ones are short because a user may be waiting.
 pub(super) const PAUSES: [Duration; 6] = [
     Duration::from_secs(1),
     Duration::from_secs(3),
@@ -22,38 +22,38 @@ pub(super) const PAUSES: [Duration; 6] = [
     Duration::from_secs(30),
     Duration::from_secs(30),
 ];
-/// Pauses of requests for which a person may wait.
+/// Number of retries for requests that a user may be waiting for.
 pub(super) const SHORT: usize = 2;
 
-/// What opens the places on other machines.
+/// Settings and credentials for remote backup destinations.
 #[derive(Clone, Default)]
 pub struct Access {
-    /// Web address of an S3-compatible store; empty = Amazon's of the region.
+    /// URL of the S3-compatible service. If empty, the Amazon S3 endpoint of the region is used.
     pub endpoint: String,
-    /// Empty = `us-east-1`, as stores without regions want it.
+    /// S3 region. If empty, `us-east-1` is used, which is what services without regions expect.
     pub region: String,
-    /// Name of the key.
+    /// S3 access key ID.
     pub key: String,
-    /// The key.
+    /// S3 secret access key.
     pub secret: String,
-    /// Private key for an SFTP server, as `ssh-keygen` writes it.
+    /// Private key for the SFTP server, in the format written by `ssh-keygen`.
     pub sftp_key: String,
-    /// Public key of that server, as `ssh-keyscan` shows it.
+    /// Host key of the SFTP server, in the format printed by `ssh-keyscan`.
     pub sftp_host_key: String,
-    /// Certificate authorities and the proxy for reaching the S3 store.
+    /// Certificate authorities and proxy for connections to the S3 service.
     pub outbound: elpis_tls::outbound::OutboundSettings,
 }
 
 impl std::fmt::Debug for Access {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Access").field("endpoint", &self.endpoint).finish_non_exhaustive()
+        f.debug_struct("RemoteConfig").field("endpoint", &self.endpoint).finish_non_exhaustive()
     }
 }
 
-/// Why it was not done.
+/// A failed request to remote storage.
 pub(super) struct No {
     pub(super) text: String,
-    /// It may be done later.
+    /// Whether a retry may succeed.
     pub(super) again: bool,
 }
 
@@ -65,7 +65,8 @@ pub(super) fn later(text: String) -> No {
     No { text, again: true }
 }
 
-/// Works until that is done, cannot be, or this many pauses are over. `who`: for the log.
+/// Runs `work` until it succeeds, fails permanently or has been retried `retries` times. `destination` is
+/// used for logging.
 pub(super) async fn patiently<T>(
     who: &str,
     pauses: usize,
@@ -79,7 +80,7 @@ pub(super) async fn patiently<T>(
         };
         match pauses.next().filter(|_| no.again) {
             Some(pause) => {
-                tracing::info!(who, why = %no.text, "asked again");
+                tracing::info!(who, why = %no.text, "retrying request");
                 sleep(*pause).await;
             }
             None => return Err(no),
@@ -87,7 +88,7 @@ pub(super) async fn patiently<T>(
     }
 }
 
-/// Such a machine, and the folder on it.
+/// A remote server and the backup directory on it.
 #[derive(Debug)]
 pub enum Away {
     /// `s3://BUCKET/FOLDER`.
@@ -106,37 +107,39 @@ macro_rules! each {
 }
 
 impl Away {
-    /// As it is called in messages: without anything secret.
+    /// Returns the URL for use in messages. It contains no credentials.
     pub(super) fn shown(&self) -> String {
         each!(self, one => one.shown())
     }
 
-    /// Names (`ID/FILE`) and sizes of the files whose names begin so.
+    /// Lists the names (`ID/FILE`) and sizes of the files whose names start with `prefix`.
     pub(super) async fn list(&self, begin: &str) -> Result<Vec<(String, u64)>, Error> {
         each!(self, one => one.list(begin).await)
     }
 
-    /// A small file.
+    /// Reads a small file.
     pub(super) async fn get(&self, name: &str) -> Result<String, Error> {
         each!(self, one => one.get(name).await)
     }
 
-    /// Writes a small file. `pauses`: how many of [`PAUSES`] it takes.
+    /// Writes a small file. `retries` is the number of [`RETRY_DELAYS`] to use.
     pub(super) async fn put(&self, name: &str, body: Vec<u8>, pauses: usize) -> Result<(), Error> {
         each!(self, one => one.put(name, body, pauses).await)
     }
 
-    /// One that is gone already is no error.
+    /// Deletes a file. A missing file is not an error.
     pub(super) async fn delete(&self, name: &str) -> Result<(), Error> {
         each!(self, one => one.delete(name).await)
     }
 
-    /// Brings a large file there. `note`: a file that says what is on its way, for [`Away::sweep`].
+    /// Uploads a large file. The upload is recorded in the local file `marker` for
+    /// [`RemoteStorage::clean_up_upload`].
     pub(super) async fn put_file(&self, name: &str, file: &Path, note: &Path) -> Result<(), Error> {
         each!(self, one => one.put_file(name, file, note).await)
     }
 
-    /// Removes what was on its way when this machine or program stopped, if nobody lists it. The answer is whose it was.
+    /// Cleans up after an upload that was interrupted by a crash or restart, removing data that listings
+    /// would not show. Returns the ID of the affected backup, or an empty string if there was no such upload.
     pub(super) async fn sweep(&self, note: &Path) -> String {
         match self {
             Away::Bucket(bucket) => bucket.sweep(note).await,
@@ -144,7 +147,7 @@ impl Away {
         }
     }
 
-    /// Reads a large file to its end, and goes on where the connection broke off.
+    /// Streams a large file to `to`, resuming after connection failures.
     pub(super) async fn read(&self, name: &str, size: u64, to: mpsc::Sender<std::io::Result<Bytes>>) {
         each!(self, one => one.read(name, size, to).await);
     }

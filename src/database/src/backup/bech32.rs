@@ -1,4 +1,5 @@
-//! Bech32 (BIP 173), in which `age` writes its keys: a name, 32 bytes, and a checksum that notices a typing error.
+//! Bech32 (BIP 173), the encoding of `age` keys: a human-readable prefix, 32 bytes of data and a checksum
+//! that detects typos.
 
 const LETTERS: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 
@@ -18,7 +19,8 @@ fn checksum(name: &str, values: &[u8]) -> u32 {
     })
 }
 
-/// Digits of `from` bits as digits of `to` bits; what is left over is filled with zeros, or `None` if it may not be.
+/// Converts `from`-bit groups to `to`-bit groups. With `pad`, leftover bits are padded with zeros. Without
+/// it, invalid padding yields `None`.
 fn regroup(digits: &[u8], from: u32, to: u32, fill: bool) -> Option<Vec<u8>> {
     let (mut held, mut bits, mut out) = (0u32, 0, Vec::new());
     for digit in digits {
@@ -46,7 +48,7 @@ pub(super) fn encode(name: &str, bytes: &[u8; 32]) -> String {
     format!("{name}1{}", letters.collect::<String>())
 }
 
-/// Of small letters.
+/// Decodes lower-case text.
 pub(super) fn decode(name: &str, text: &str) -> Option<[u8; 32]> {
     let letters = text.strip_prefix(name)?.strip_prefix('1')?;
     let value = |letter: u8| LETTERS.iter().position(|known| *known == letter).map(|at| at as u8);
@@ -69,7 +71,7 @@ mod tests {
         for at in 4..text.len() {
             let mut typed = text.clone().into_bytes();
             typed[at] = if typed[at] == b'q' { b'p' } else { b'q' };
-            assert_eq!(decode("age", &String::from_utf8(typed).unwrap()), None, "letter {at}");
+            assert_eq!(decode("age", &String::from_utf8(typed).unwrap()), None, "character {at}");
         }
         for odd in ["", "age1", "age1qqqqqq", "age1ä"] {
             assert_eq!(decode("age", odd), None, "{odd}");

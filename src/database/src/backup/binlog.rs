@@ -1,47 +1,50 @@
-//! The format of MariaDB's binary logs, as far as whole transactions have to be told apart. What is in them is the server's.
+//! Minimal parser for MariaDB binary logs. It only finds transaction boundaries and treats event contents as
+//! opaque.
 
 use super::chain::Gtid;
 use std::io::{Error, ErrorKind, Read, Result, Write};
 
-/// How every log begins.
+/// Magic bytes at the start of every binary log.
 pub(super) const MAGIC: &[u8; 4] = b"\xfebin";
-/// Bytes before an event's own.
+/// Size of the event header in bytes.
 const HEADER: usize = 19;
-/// Of the transaction's id, in the event that begins it: number, domain, flags.
+/// Size in bytes of the fields of a GTID event, which starts a transaction: sequence number, domain and
+/// flags.
 const ID: usize = 13;
-/// Largest list of ids: one for each server that ever wrote.
+/// Maximum size of a GTID list in bytes. The list has one entry for each server that has ever written.
 const LIST: usize = 1 << 20;
-/// The flag of a log that is being written, and where it stands. No checksum counts it.
+/// Flag that marks a log as still being written. It is stored at `FLAGS_OFFSET` and is excluded from
+/// checksums.
 const IN_USE: u8 = 1;
 const FLAGS: usize = 17;
 
-/// What an event is.
+/// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Says how those after it are written.
+    /// Format description, which defines the encoding of the following events.
     Format,
-    /// A transaction begins.
+    /// Start of a transaction.
     Begin(Gtid),
-    /// The last transaction before this log; `None` = there was none.
+    /// The last transaction before this log, or `None` if there was none.
     Before(Option<Gtid>),
-    /// It is about the log itself.
+    /// An event about the log itself, such as a rotation.
     Own,
-    /// A part of a transaction.
+    /// Part of a transaction.
     Part,
 }
 
-/// An event's head; the rest is still to be read.
+/// An event whose header has been parsed. Its body may still be unread.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Event {
-    /// Unix seconds.
+    /// Timestamp in Unix seconds.
     pub(super) at: i64,
     pub(super) kind: Kind,
 }
 
-/// The events of a log.
+/// Reader for the events of a binary log.
 pub(super) struct Events<R> {
     from: R,
-    /// Of the event that was given out last: what was read of it, and how much was not.
+    /// The bytes of the current event that have been read. `remaining` counts its unread bytes.
     head: Vec<u8>,
     left: u64,
 }
@@ -60,12 +63,12 @@ impl<R: Read> Events<R> {
         let mut magic = [0; 4];
         from.read_exact(&mut magic)?;
         if magic != *MAGIC {
-            return Err(odd("it is no binary log, or an encrypted one"));
+            return Err(odd("the file is not a binary log, or it is encrypted"));
         }
         Ok(Events { from, head: Vec::new(), left: 0 })
     }
 
-    /// The next event; `None` = the log ends here.
+    /// Returns the next event, or `None` at the end of the log.
     pub(super) fn next(&mut self) -> Result<Option<Event>> {
         let rest = std::mem::take(&mut self.left);
         if std::io::copy(&mut self.from.by_ref().take(rest), &mut std::io::sink())? < rest {
@@ -80,11 +83,11 @@ impl<R: Read> Events<R> {
         }
         let (kind, server) = (self.head[4], u32::from_le_bytes(number(&self.head, 5)));
         let length = u32::from_le_bytes(number(&self.head, 9)) as usize;
-        let body = length.checked_sub(HEADER).ok_or_else(|| odd("an event is shorter than its head"))?;
-        // Numbers of MariaDB's `Log_event_type`.
+        let body = length.checked_sub(HEADER).ok_or_else(|| odd("a binary log event is shorter than its header"))?;
+        // The type codes are from MariaDB's `Log_event_type`.
         let ahead = match kind {
             162 => ID.min(body),
-            163 if body > LIST => return Err(odd("its list of transactions is too long")),
+            163 if body > LIST => return Err(odd("the binary log's GTID list is too long")),
             163 => body,
             _ => 0,
         };
@@ -99,13 +102,13 @@ impl<R: Read> Events<R> {
                 self.head[FLAGS] &= !IN_USE;
                 Kind::Format
             }
-            162 if ahead < ID => return Err(odd("a transaction has no number")),
+            162 if ahead < ID => return Err(odd("a GTID event is truncated")),
             162 if u32::from_le_bytes(number(own, 8)) != 0 => {
-                return Err(odd("it has transactions of another domain than 0"));
+                return Err(odd("the binary log contains transactions from a replication domain other than 0"));
             }
             162 => Kind::Begin(Gtid { seq: u64::from_le_bytes(number(own, 0)), server }),
             163 => Kind::Before(newest(own)),
-            164 => return Err(odd("it is encrypted")),
+            164 => return Err(odd("the binary log is encrypted")),
             // Stop, rotate, heartbeat, checkpoint.
             3 | 4 | 27 | 161 => Kind::Own,
             _ => Kind::Part,
@@ -113,7 +116,7 @@ impl<R: Read> Events<R> {
         Ok(Some(Event { at: u32::from_le_bytes(number(&self.head, 0)).into(), kind }))
     }
 
-    /// Writes the event that was given out last.
+    /// Copies the current event to `to`.
     pub(super) fn copy(&mut self, to: &mut impl Write) -> Result<()> {
         to.write_all(&self.head)?;
         let rest = std::mem::take(&mut self.left);
@@ -124,7 +127,8 @@ impl<R: Read> Events<R> {
     }
 }
 
-/// The newest transaction of domain 0 in a list: 4 bytes with the count, then domain, server and number of each.
+/// Returns the newest GTID of domain 0 in a GTID list. The list is a 4-byte count followed by the domain,
+/// server ID and sequence number of each entry.
 fn newest(list: &[u8]) -> Option<Gtid> {
     let count = (u32::from_le_bytes(number(list, 0)) & 0x0fff_ffff) as usize;
     let each = list.get(4..).unwrap_or_default().chunks_exact(16).take(count);
@@ -140,20 +144,20 @@ fn newest(list: &[u8]) -> Option<Gtid> {
 pub(super) mod tests {
     use super::*;
 
-    /// An event as a server writes it, without a checksum.
+    /// Encodes an event as the server would, without a checksum.
     pub(crate) fn event(at: u32, kind: u8, server: u32, body: &[u8]) -> Vec<u8> {
         let length = u32::try_from(HEADER + body.len()).unwrap();
         let head = [&at.to_le_bytes()[..], &[kind], &server.to_le_bytes(), &length.to_le_bytes(), &[0; 6]];
         [&head.concat(), body].concat()
     }
 
-    /// A transaction with one more event.
+    /// Encodes a transaction: a GTID event followed by one query event.
     pub(crate) fn transaction(at: u32, server: u32, seq: u64, text: &str) -> Vec<u8> {
         let id = [&seq.to_le_bytes()[..], &[0; 5]].concat();
         [event(at, 162, server, &id), event(at, 2, server, text.as_bytes())].concat()
     }
 
-    /// How a log begins after these transactions (server, number).
+    /// Encodes the start of a log that follows the given transactions, as (server ID, sequence number).
     pub(crate) fn begin(before: &[(u32, u64)]) -> Vec<u8> {
         let mut list = u32::try_from(before.len()).unwrap().to_le_bytes().to_vec();
         for (server, seq) in before {
@@ -178,10 +182,10 @@ pub(super) mod tests {
         assert_eq!(copy, log);
         assert!(Events::new(&b"\xfdbin"[..]).is_err());
         let mut cut = Events::new(&log[..log.len() - 1]).unwrap();
-        assert!((0..6).any(|_| cut.next().is_err()), "its end is missing");
+        assert!((0..6).any(|_| cut.next().is_err()), "truncation must be detected");
     }
 
-    /// Nothing in a damaged log makes it panic or take much memory.
+    /// A corrupt log must not cause a panic or a large allocation.
     #[test]
     fn any_bytes_are_read_with_care() {
         let log = [begin(&[(3, 7)]), transaction(10, 3, 8, "row")].concat();

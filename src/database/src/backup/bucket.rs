@@ -1,6 +1,7 @@
-//! A bucket of an S3-compatible store. `rusty-s3` signs the requests, and `reqwest` sends them.
+//! Backup storage in an S3-compatible bucket. `rusty-s3` signs the requests and `reqwest` sends them.
 //!
-//! An object is there when it is whole, not before. One that is larger than a piece arrives in pieces, which nobody lists.
+//! An object becomes visible only when it is complete. Large objects are sent as multipart uploads, whose
+//! parts do not appear in listings.
 
 use super::away::{ANSWER, Access, No, PAUSES, SHORT, SILENCE, later, never, patiently};
 use crate::Error;
@@ -17,39 +18,39 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use url::Url;
 
-/// So long a signature is good: longer than a request takes.
+/// Validity of a request signature. Must exceed the duration of any request.
 const SIGNED: Duration = Duration::from_secs(3600);
-/// Longest request that carries a piece: a line of half a megabit is enough.
+/// Timeout for uploading one part, sufficient for a link of 0.5 Mbit/s.
 const CARRIES: Duration = Duration::from_secs(180);
-/// Longest time in which a store puts the pieces of an object together.
+/// Timeout for the service to assemble the parts of a multipart upload.
 const JOINS: Duration = Duration::from_secs(900);
-/// Bytes of a piece, and most pieces of an object.
+/// Part size in bytes. It is increased if an object would otherwise need more than `MAX_PARTS` parts.
 const PIECE: u64 = 8 << 20;
 const PIECES: u64 = 10_000;
-/// Most bytes of an answer that is no backup.
+/// Maximum size in bytes of a response other than backup data.
 const READ: usize = 4 << 20;
-/// Most objects that are listed: a backup of a day may have 150.
+/// Maximum number of objects in a listing. One daily backup can have 150.
 const MOST: usize = 100_000;
 
-/// A bucket, and the folder in it.
+/// An S3 bucket and the backup directory in it.
 #[derive(Debug)]
 pub struct Bucket {
     bucket: rusty_s3::Bucket,
     credentials: Credentials,
-    /// Empty, or with a slash at its end.
+    /// Key prefix, which is either empty or ends with a slash.
     prefix: String,
     outbound: Outbound,
 }
 
 impl Bucket {
-    /// `address`: `BUCKET/FOLDER`.
+    /// Creates a client for `address`, which has the form `BUCKET/FOLDER`.
     pub(super) fn new(address: &str, access: &Access) -> Result<Bucket, Error> {
         let no = |text: String| Error::Other(text);
         let (name, folder) = address.split_once('/').unwrap_or((address, ""));
         if access.key.is_empty() || access.secret.is_empty() {
             return Err(no(format!(
-                "there is no key for s3://{address}: name it with --s3-access-key and --s3-secret-key-file, for the cluster's \
-                 own backups in `elpis settings set`"
+                "no credentials for s3://{address}: specify --s3-access-key and --s3-secret-key-file, \
+                 or set them with `elpis settings set` for scheduled backups"
             )));
         }
         let region = if access.region.is_empty() { "us-east-1" } else { &access.region };
@@ -57,12 +58,13 @@ impl Bucket {
             "" => format!("https://s3.{region}.amazonaws.com"),
             endpoint => endpoint.to_owned(),
         };
-        let url: Url = endpoint.parse().map_err(|e| no(format!("{endpoint} is no web address: {e}")))?;
-        // Amazon alone wants the bucket in the host's name, where a certificate covers no second dot.
+        let url: Url = endpoint.parse().map_err(|e| no(format!("{endpoint} is not a valid URL: {e}")))?;
+        // Only Amazon requires virtual-hosted-style URLs, and its certificate does not cover bucket names
+        // with dots.
         let amazon = url.host_str().is_some_and(|host| host.ends_with(".amazonaws.com"));
         let style = if amazon && !name.contains('.') { UrlStyle::VirtualHost } else { UrlStyle::Path };
         let bucket = rusty_s3::Bucket::new(url, style, name.to_owned(), region.to_owned())
-            .map_err(|e| no(format!("{endpoint} is no address of a store: {e}")))?;
+            .map_err(|e| no(format!("{endpoint} is not a valid S3 endpoint: {e}")))?;
         let folder = folder.trim_matches('/');
         let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
         let credentials = Credentials::new(access.key.clone(), access.secret.clone());
@@ -73,16 +75,16 @@ impl Bucket {
         format!("{}{name}", self.prefix)
     }
 
-    /// As it is called in messages: without anything secret.
+    /// Returns the URL for use in messages. It contains no credentials.
     pub(super) fn shown(&self) -> String {
         format!("s3://{}/{}", self.bucket.name(), self.prefix.trim_end_matches('/'))
     }
 
     fn failed(&self, doing: &str, no: &No) -> Error {
-        Error::Other(format!("{} cannot be {doing}: {}", self.shown(), no.text))
+        Error::Other(format!("cannot {doing} {}: {}", self.shown(), no.text))
     }
 
-    /// Asks once; whatever is no success is a refusal in words.
+    /// Sends one request without retrying. Any status other than success becomes an error.
     async fn once(
         &self,
         method: &Method,
@@ -99,7 +101,7 @@ impl Bucket {
         if [Method::POST, Method::PUT].contains(method) {
             request = request.header(CONTENT_LENGTH, body.len()).body(body.clone());
         }
-        let silent = |_| later(format!("{host} does not answer within {} s", limit.as_secs()));
+        let silent = |_| later(format!("{host} did not respond within {} s", limit.as_secs()));
         let answer = timeout(limit, request.send()).await.map_err(silent)?;
         let answer =
             answer.map_err(|error| later(format!("{host}: {}", self.outbound.describe_error(&error))))?;
@@ -111,30 +113,30 @@ impl Bucket {
         Err(self.judged(status, &said))
     }
 
-    /// PURE: a refusal in words that say what to do.
+    /// Converts an error response into an actionable message and decides whether to retry. Does no I/O.
     fn judged(&self, status: StatusCode, said: &str) -> No {
         let code = within(said, "Code").unwrap_or_default();
         let message: String = within(said, "Message").unwrap_or_default().chars().take(200).collect();
         let told = format!("{} {code}: {message}", status.as_u16());
         let told = told.trim_end_matches([':', ' ']);
         match (status, code) {
-            (_, "NoSuchBucket") => never(format!("there is no bucket {}; make it first", self.bucket.name())),
+            (_, "NoSuchBucket") => never(format!("bucket {} does not exist; create it first", self.bucket.name())),
             (
                 _,
                 "AuthorizationHeaderMalformed" | "PermanentRedirect" | "AuthorizationQueryParametersError",
-            ) => never(format!("the store wants another region or address ({told})")),
+            ) => never(format!("the S3 service requires a different region or endpoint ({told})")),
             (_, "RequestTimeTooSkewed") => {
-                never(format!("this machine's clock and the store's differ too much ({told})"))
+                never(format!("this machine's clock differs too much from the S3 service's clock ({told})"))
             }
-            // The key may be replaced, but not while somebody waits.
+            // The credentials could be fixed later, but not within the retry period.
             (StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED, _) => {
-                never(format!("the store refuses the key, or the key may not do that ({told})"))
+                never(format!("the S3 service rejected the credentials, or they lack the required permission ({told})"))
             }
             (StatusCode::INSUFFICIENT_STORAGE, _) => {
-                never(format!("the store is full: make room there ({told})"))
+                never(format!("the S3 storage is full; free up space ({told})"))
             }
             _ if code.contains("Quota") || code.contains("StorageFull") => {
-                never(format!("the store is full: make room there ({told})"))
+                never(format!("the S3 storage is full; free up space ({told})"))
             }
             (StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS, _) => later(told.to_owned()),
             (_, "InternalError" | "ServiceUnavailable" | "SlowDown") => later(told.to_owned()),
@@ -143,7 +145,8 @@ impl Bucket {
         }
     }
 
-    /// Asks until the store has answered, or all pauses are over. `address` signs anew for each try.
+    /// Sends a request, retrying transient failures up to `retries` times. `address` returns a freshly signed
+    /// URL for each attempt.
     async fn asked(
         &self,
         method: Method,
@@ -160,7 +163,7 @@ impl Bucket {
         .await
     }
 
-    /// Names and sizes of the objects in the folder whose names begin so.
+    /// Lists the names and sizes of the objects in the backup directory whose names start with `name_prefix`.
     pub(super) async fn list(&self, begin: &str) -> Result<Vec<(String, u64)>, Error> {
         let (mut objects, mut more) = (Vec::new(), None::<String>);
         loop {
@@ -175,7 +178,7 @@ impl Bucket {
             let answer = self.asked(Method::GET, address, (Bytes::new(), ANSWER), SHORT).await;
             let answer = answer.map_err(|no| self.failed("read", &no))?;
             let list = ListObjectsV2::parse_response(&answer.text)
-                .map_err(|e| self.failed("read", &never(format!("its list is odd: {e}"))))?;
+                .map_err(|e| self.failed("read", &never(format!("invalid object listing: {e}"))))?;
             let named = |key: &str| key.strip_prefix(&self.prefix).map(str::to_owned);
             let found =
                 list.contents.iter().filter_map(|one| Some((named(&one.key)?, one.size.unwrap_or(0))));
@@ -185,12 +188,12 @@ impl Bucket {
                 return Ok(objects);
             }
             if objects.len() > MOST {
-                return Err(self.failed("read", &never(format!("it holds more than {MOST} objects"))));
+                return Err(self.failed("read", &never(format!("the listing has more than {MOST} objects"))));
             }
         }
     }
 
-    /// A small object.
+    /// Reads a small object.
     pub(super) async fn get(&self, name: &str) -> Result<String, Error> {
         let key = self.key(name);
         let address = || self.bucket.get_object(Some(&self.credentials), &key).sign(SIGNED);
@@ -202,29 +205,30 @@ impl Bucket {
         let key = self.key(name);
         let address = || self.bucket.put_object(Some(&self.credentials), &key).sign(SIGNED);
         let put = self.asked(Method::PUT, address, (body.into(), ANSWER), pauses).await;
-        put.map(drop).map_err(|no| self.failed("written to", &no))
+        put.map(drop).map_err(|no| self.failed("write to", &no))
     }
 
-    /// One that is gone already is no error.
+    /// Deletes an object. A missing object is not an error.
     pub(super) async fn delete(&self, name: &str) -> Result<(), Error> {
         let key = self.key(name);
         let address = || self.bucket.delete_object(Some(&self.credentials), &key).sign(SIGNED);
         let gone = self.asked(Method::DELETE, address, (Bytes::new(), ANSWER), SHORT).await;
-        gone.map(drop).map_err(|no| self.failed("changed", &no))
+        gone.map(drop).map_err(|no| self.failed("delete from", &no))
     }
 
-    /// Brings a file there, whole or not at all. `note`: a file that says what is on its way, for [`Bucket::sweep`].
+    /// Uploads a file atomically. The upload is recorded in the local file `marker` for
+    /// [`Bucket::clean_up_upload`].
     pub(super) async fn put_file(&self, name: &str, file: &Path, note: &Path) -> Result<(), Error> {
         let key = self.key(name);
-        let failed = |no: No| self.failed("written to", &no);
+        let failed = |no: No| self.failed("write to", &no);
         let address = || CreateMultipartUpload::new(&self.bucket, Some(&self.credentials), &key).sign(SIGNED);
         let begun = self.asked(Method::POST, address, (Bytes::new(), ANSWER), SHORT).await.map_err(failed)?;
         let begun = CreateMultipartUpload::parse_response(&begun.text)
-            .map_err(|e| failed(never(format!("its answer is odd: {e}"))))?;
+            .map_err(|e| failed(never(format!("invalid response: {e}"))))?;
         let noted = std::fs::write(note, format!("{name}\n{}", begun.upload_id()));
         let done = match noted {
             Ok(()) => self.pieces((name, &key), begun.upload_id(), file).await,
-            Err(error) => Err(never(format!("this machine's disk takes no note of it: {error}"))),
+            Err(error) => Err(never(format!("cannot record the upload on the local disk: {error}"))),
         };
         if done.is_err() {
             self.give_up(&key, begun.upload_id()).await;
@@ -233,7 +237,7 @@ impl Bucket {
     }
 
     async fn pieces(&self, (name, key): (&str, &str), upload: &str, file: &Path) -> Result<(), No> {
-        let odd = |e: std::io::Error| never(format!("{} cannot be read: {e}", file.display()));
+        let odd = |e: std::io::Error| never(format!("cannot read {}: {e}", file.display()));
         let mut from = std::fs::File::open(file).map_err(odd)?;
         let size = from.metadata().map_err(odd)?.len();
         let piece = PIECE.max(size.div_ceil(PIECES));
@@ -255,14 +259,14 @@ impl Bucket {
         patiently(&self.shown(), PAUSES.len(), async || {
             let sign = || complete().sign(SIGNED);
             let no = match self.asked(Method::POST, sign, (body.clone(), JOINS), 0).await {
-                // A store may say that all is well, and then that it is not.
+                // S3 can return status 200 and then report an error in the body.
                 Ok(done) => match CompleteMultipartUploadResponse::parse(&done.text) {
                     Ok(_) => return Ok(()),
                     Err(_) => self.judged(StatusCode::OK, &done.text),
                 },
                 Err(no) => no,
             };
-            // It may have been done when nobody listened any more.
+            // The upload may have completed even though the response was lost.
             let is_there = self.list(name).await.is_ok_and(|found| found.contains(&(name.to_owned(), size)));
             if is_there { Ok(()) } else { Err(no) }
         })
@@ -273,11 +277,12 @@ impl Bucket {
         let address =
             || self.bucket.abort_multipart_upload(Some(&self.credentials), key, upload).sign(SIGNED);
         if let Err(no) = self.asked(Method::DELETE, address, (Bytes::new(), ANSWER), 0).await {
-            tracing::warn!(store = %self.shown(), why = %no.text, "pieces of a backup are not removed yet");
+            tracing::warn!(store = %self.shown(), why = %no.text, "failed to remove the parts of an incomplete backup upload");
         }
     }
 
-    /// Removes the pieces of a file that was on its way when this machine or program stopped. The answer is whose they were.
+    /// Aborts a multipart upload that was interrupted by a crash or restart. Returns the ID of the affected
+    /// backup, or an empty string if there was no such upload.
     pub(super) async fn sweep(&self, note: &Path) -> String {
         let note = std::fs::read_to_string(note).unwrap_or_default();
         let Some((name, upload)) = note.split_once('\n') else { return String::new() };
@@ -285,7 +290,7 @@ impl Bucket {
         name.split('/').next().unwrap_or_default().to_owned()
     }
 
-    /// Reads an object to its end, and goes on where the connection broke off.
+    /// Streams an object to `to`, resuming after connection failures.
     pub(super) async fn read(&self, name: &str, size: u64, to: mpsc::Sender<std::io::Result<Bytes>>) {
         let key = self.key(name);
         let (mut at, mut pauses) = (0, PAUSES.iter());
@@ -294,7 +299,7 @@ impl Bucket {
             let begun = at;
             let no = match self.once(&Method::GET, &address, Some(at), (&Bytes::new(), ANSWER)).await {
                 Ok(answer) if at > 0 && answer.status() != StatusCode::PARTIAL_CONTENT => {
-                    never("the store begins anew instead of going on".to_owned())
+                    never("cannot resume the download because the S3 service ignored the range request".to_owned())
                 }
                 Ok(mut answer) => loop {
                     match timeout(SILENCE, answer.chunk()).await {
@@ -305,8 +310,8 @@ impl Bucket {
                             }
                         }
                         Ok(Err(error)) => break later(describe(&error.without_url())),
-                        Ok(Ok(None)) => break later("it ended too early".to_owned()),
-                        Err(_) => break later(format!("no byte within {} s", SILENCE.as_secs())),
+                        Ok(Ok(None)) => break later("the download ended prematurely".to_owned()),
+                        Err(_) => break later(format!("no data received for {} s", SILENCE.as_secs())),
                     }
                 },
                 Err(no) => no,
@@ -338,20 +343,20 @@ async fn text(mut answer: Response, limit: Duration) -> Result<String, No> {
     let read = async {
         let mut body = Vec::new();
         let broke = |error: reqwest::Error| {
-            later(format!("its answer broke off: {}", describe(&error.without_url())))
+            later(format!("the response was interrupted: {}", describe(&error.without_url())))
         };
         while let Some(chunk) = answer.chunk().await.map_err(broke)? {
             body.extend_from_slice(&chunk);
             if body.len() > READ {
-                return Err(later(format!("its response is larger than {READ} bytes")));
+                return Err(later(format!("the response is larger than {READ} bytes")));
             }
         }
         Ok(String::from_utf8_lossy(&body).into_owned())
     };
-    timeout(limit, read).await.map_err(|_| later("its answer does not end".to_owned()))?
+    timeout(limit, read).await.map_err(|_| later("timed out reading the response".to_owned()))?
 }
 
-/// What stands in the first element of this name.
+/// Returns the text of the first XML element with the given name.
 fn within<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = text.split_once(&format!("<{name}>"))?;
     rest.split_once("</").map(|(value, _)| value)
@@ -388,12 +393,12 @@ mod tests {
             ..Access::default()
         };
         let bucket = Bucket::new(&format!("{BUCKET}/a"), &access(PASSWORD)).unwrap();
-        // Three pieces, of which the last is small.
+        // Three parts, the last of which is small.
         let data: Vec<u8> = (0..2 * PIECE + 77).map(|at| (at % 251) as u8).collect();
         let [file, note] = ["data.age", "note"].map(|name| folder.path().join(name));
         std::fs::write(&file, &data).unwrap();
         for (address, secret, why) in
-            [(BUCKET, "wrong", "refuses the key"), ("nowhere", PASSWORD, "there is no bucket nowhere")]
+            [(BUCKET, "wrong", "rejected the credentials"), ("nowhere", PASSWORD, "bucket nowhere does not exist")]
         {
             let error =
                 Bucket::new(address, &access(secret)).unwrap().put_file("x", &file, &note).await.unwrap_err();
@@ -409,7 +414,7 @@ mod tests {
         assert_eq!(bucket.list("").await.unwrap(), [("x/data.age".to_owned(), data.len() as u64)]);
         assert!(whole(&bucket, "x/data.age", data.len() as u64).await.unwrap() == data);
 
-        // Whoever is killed on the way leaves pieces that nobody lists, and the next one removes them.
+        // A killed upload leaves parts that listings do not show. The next run removes them.
         let key = bucket.key("y/data.age");
         let address =
             || CreateMultipartUpload::new(&bucket.bucket, Some(&bucket.credentials), &key).sign(SIGNED);
@@ -423,12 +428,12 @@ mod tests {
         assert_eq!(bucket.sweep(&note).await, "y");
         assert!(bucket.asked(Method::GET, parts, (Bytes::new(), ANSWER), 0).await.is_err());
 
-        // Data without a manifest is no backup; removing one leaves nothing.
+        // Data without a manifest is not listed as a backup. Removing a backup leaves no objects behind.
         let place = Place::of(Path::new("s3://site/a"), &access(PASSWORD)).unwrap();
         bucket.put_file("20261223-234501/data.age", &file, &note).await.unwrap();
         let (backups, odd) = super::super::list(&place).await.unwrap();
         assert!(backups.is_empty() && odd.len() == 1 && odd[0].contains("manifest.json"), "{odd:?}");
-        // What was saved after it passes to the one before, small or large.
+        // Both small and large segments can be moved to the previous backup.
         let ids = ("20261223-234501", "20261222-234501");
         for (name, bytes) in [("log_small", 77), ("log_large", data.len())] {
             std::fs::write(&file, &data[..bytes]).unwrap();
@@ -444,7 +449,7 @@ mod tests {
 
         store.stop();
         let error = bucket.list("").await.unwrap_err().to_string();
-        assert!(error.starts_with("s3://site/a cannot be read: 127.0.0.1"), "{error}");
+        assert!(error.starts_with("cannot read s3://site/a: 127.0.0.1"), "{error}");
     }
 
     #[tokio::test]
@@ -477,11 +482,11 @@ mod tests {
         assert_eq!((bucket.shown().as_str(), bucket.key("x").as_str()), ("s3://site/a/b", "a/b/x"));
         assert_eq!(bucket.bucket.base_url().as_str(), "https://site.s3.us-east-1.amazonaws.com/");
         for (status, code, again, said) in [
-            (403, "SignatureDoesNotMatch", false, "refuses the key"),
-            (404, "NoSuchBucket", false, "there is no bucket site"),
-            (301, "PermanentRedirect", false, "another region"),
-            (507, "XMinioStorageFull", false, "make room there"),
-            (400, "QuotaExceeded", false, "make room there"),
+            (403, "SignatureDoesNotMatch", false, "rejected the credentials"),
+            (404, "NoSuchBucket", false, "bucket site does not exist"),
+            (301, "PermanentRedirect", false, "different region"),
+            (507, "XMinioStorageFull", false, "free up space"),
+            (400, "QuotaExceeded", false, "free up space"),
             (503, "SlowDown", true, "503 SlowDown: why"),
             (500, "", true, "500"),
             (400, "", false, "400"),

@@ -1,4 +1,5 @@
-//! What was written after a backup lies beside it in pieces. Which of them join, and how far they reach. PURE.
+//! Chains of archived binary log segments. Determines which of the segments stored with a backup are
+//! contiguous and how far they reach. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,8 +7,9 @@ use std::fmt;
 const BEGIN: &str = "log_";
 const END: &str = ".age";
 
-/// A transaction's id in domain 0, the only one of a cluster: its number, and the server that wrote it first. Another history
-/// has other servers at the same numbers, as each primary has a number of its own.
+/// A global transaction ID in domain 0, the only domain a cluster uses: a sequence number and the ID of the
+/// originating server. Each primary has its own server ID, so a diverged history has different server IDs at
+/// the same sequence numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Gtid {
     pub seq: u64,
@@ -21,7 +23,7 @@ impl fmt::Display for Gtid {
 }
 
 impl Gtid {
-    /// That of domain 0 in a position.
+    /// Parses the GTID of domain 0 from a GTID position.
     pub(super) fn read(position: &str) -> Option<Gtid> {
         let of_domain = |gtid: &str| {
             let (server, seq) = gtid.trim().strip_prefix("0-")?.split_once('-')?;
@@ -31,15 +33,16 @@ impl Gtid {
     }
 }
 
-/// A file with whole transactions. Its name says all of this: a list of names is enough to see how far they reach.
+/// An archived binary log segment, which contains only complete transactions. All fields are encoded in the
+/// file name, so a directory listing is enough to determine how far the archive reaches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// The last transaction before it, and its own last one.
+    /// The last transaction before this segment. `last` is the segment's own last transaction.
     pub(super) after: Gtid,
     pub(super) last: Gtid,
-    /// Unix seconds of the newest.
+    /// Time of the newest transaction, in Unix seconds.
     pub(super) at: i64,
-    /// Of the sealed file: one that is shorter was not sent to its end.
+    /// Size of the encrypted file. A shorter file is an incomplete upload.
     pub(super) bytes: u64,
 }
 
@@ -61,20 +64,21 @@ impl Piece {
     }
 }
 
-/// The pieces of a backup that join.
+/// The contiguous segments that follow a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Chain {
-    /// The backup's last transaction; `None` = it does not say, and nothing can follow it.
+    /// The backup's last transaction. `None` if the manifest does not record it, in which case no segment can
+    /// follow.
     pub(super) begin: Option<Gtid>,
     pub(super) pieces: Vec<Piece>,
-    /// There are later ones that do not join: something between is missing.
+    /// Whether there are later segments that cannot be reached because of a gap.
     pub(super) broken: bool,
-    /// Files that were not sent to their end.
+    /// Names of incompletely uploaded files.
     pub(super) halves: Vec<String>,
 }
 
 impl Chain {
-    /// Of the files beside a backup, with their sizes.
+    /// Builds the chain from the names and sizes of a backup's files.
     pub(super) fn of<'a>(
         begin: Option<Gtid>,
         files: impl IntoIterator<Item = (&'a String, &'a u64)>,
@@ -90,14 +94,15 @@ impl Chain {
         Chain { halves, ..Chain::joined(begin, all) }
     }
 
-    /// With the pieces of another backup.
+    /// Returns this chain extended with the segments of another backup.
     pub(super) fn and(&self, other: &Chain) -> Chain {
         Chain::joined(self.begin, self.pieces.iter().chain(&other.pieces).cloned().collect())
     }
 
     fn joined(begin: Option<Gtid>, mut all: Vec<Piece>) -> Chain {
         let Some(first) = begin else { return Chain::default() };
-        // Two nodes may have sent pieces that overlap, when the job had just moved: the way that leads furthest counts.
+        // Two nodes may have uploaded overlapping segments just after the job moved. Use the path that
+        // reaches furthest.
         all.sort_by_key(|piece| (piece.after, piece.last));
         let mut reached: BTreeMap<Gtid, usize> = BTreeMap::new();
         for (index, piece) in all.iter().enumerate() {
@@ -116,19 +121,20 @@ impl Chain {
         Chain { begin, pieces, broken, halves: Vec::new() }
     }
 
-    /// The last transaction that is saved.
+    /// Returns the last transaction covered by the backup and its segments.
     #[must_use]
     pub fn end(&self) -> Option<Gtid> {
         self.pieces.last().map(|piece| piece.last).or(self.begin)
     }
 
-    /// Nothing was saved after the backup.
+    /// Returns whether no segments follow the backup.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// Unix seconds of the newest; `None` = there is nothing after the backup.
+    /// Returns the time of the newest archived transaction in Unix seconds, or `None` if there are no
+    /// segments.
     #[must_use]
     pub fn until(&self) -> Option<i64> {
         self.pieces.iter().map(|piece| piece.at).max()
@@ -141,18 +147,19 @@ mod tests {
 
     #[test]
     fn pieces_join_by_their_transactions_alone() {
-        // A piece: server and number before it, its last ones.
+        // One tuple per segment: server ID and sequence number of the preceding transaction, then of the last
+        // transaction.
         type Spans = &'static [(u32, u64, u32, u64)];
-        // (what, pieces, numbers of those that join, whether one is missing)
+        // (case, segments, last sequence numbers of the chained segments, whether there is a gap)
         let table: [(&str, Spans, &[u64], bool); 8] = [
             ("none", &[], &[], false),
             ("in order", &[(1, 10, 1, 20), (1, 20, 1, 30)], &[20, 30], false),
-            ("another primary in between", &[(1, 10, 2, 20), (2, 20, 2, 30)], &[20, 30], false),
-            ("one is missing", &[(1, 10, 1, 20), (1, 30, 1, 40)], &[20], true),
-            ("the first is missing", &[(1, 20, 1, 30)], &[], true),
-            ("another history", &[(1, 10, 1, 20), (2, 20, 2, 30)], &[20], true),
-            ("two of the same begin", &[(1, 10, 1, 15), (1, 10, 1, 20), (1, 20, 1, 30)], &[20, 30], false),
-            ("what leads nowhere", &[(1, 10, 1, 15), (1, 10, 1, 12), (1, 12, 1, 30)], &[12, 30], false),
+            ("failover in between", &[(1, 10, 2, 20), (2, 20, 2, 30)], &[20, 30], false),
+            ("middle segment missing", &[(1, 10, 1, 20), (1, 30, 1, 40)], &[20], true),
+            ("first segment missing", &[(1, 20, 1, 30)], &[], true),
+            ("diverged history", &[(1, 10, 1, 20), (2, 20, 2, 30)], &[20], true),
+            ("two segments with the same start", &[(1, 10, 1, 15), (1, 10, 1, 20), (1, 20, 1, 30)], &[20, 30], false),
+            ("dead end", &[(1, 10, 1, 15), (1, 10, 1, 12), (1, 12, 1, 30)], &[12, 30], false),
         ];
         for (what, spans, joined, broken) in table {
             let piece = |&(before, after, server, last): &(u32, u64, u32, u64)| Piece {

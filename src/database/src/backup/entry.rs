@@ -1,4 +1,4 @@
-//! What lies in an operator's folder, and which of it is a backup.
+//! The backup catalog: lists, looks up and prunes the backups at a destination.
 
 use super::chain::{Chain, Gtid};
 use super::place::{Files, Place, Source, is_id};
@@ -9,98 +9,102 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Version of the manifest.
+/// Version of the manifest format.
 pub(super) const VERSION: u16 = 1;
 pub(super) const DATA: &str = "data.age";
 pub(super) const MANIFEST: &str = "manifest.json";
-/// Notes that what was written next is lost.
+/// Marker file recording that the transactions after the archived segments are lost.
 pub(super) const GAP: &str = "gap.json";
 const VERIFIED: &str = "verified.json";
-/// Backups that are looked at together.
+/// Number of backups whose metadata is loaded concurrently.
 const AT_ONCE: usize = 8;
 
-/// What a backup is of. It lies beside the data in the clear: it holds no row.
+/// Description of a backup. It contains no row data, so it is stored unencrypted next to the data file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     pub version: u16,
-    /// Unix seconds of its rows.
+    /// Time at which the backup started, in Unix seconds.
     pub at: i64,
-    /// Name and uuid of the cluster, and the node whose copy it is.
+    /// Name of the cluster. `uuid` identifies the cluster, and `node` names the node that was backed up.
     pub cluster: String,
     pub uuid: String,
     pub node: String,
-    /// Versions of the program, of the schema and of MariaDB.
+    /// Elpis version. `schema` and `server` are the schema and MariaDB versions.
     pub program: String,
     pub schema: i64,
     pub server: String,
-    /// Binary log and position in it, by which the data and the sums are known to be of one moment.
+    /// Binary log file and offset, which prove that the data and the checksums are from the same snapshot.
     pub log: String,
-    /// Its last transaction, which those after it continue; empty = it is of an older program, or there was none.
+    /// GTID of the last transaction in the backup, from which archived segments continue. Empty if an older
+    /// version created the backup or there was no transaction.
     #[serde(default)]
     pub gtid: String,
-    /// Unix seconds at which its rows stood still; 0 = it is of an older program.
+    /// Time of the snapshot in Unix seconds, or 0 if an older version created the backup.
     #[serde(default)]
     pub moment: i64,
-    /// Bytes of the copy before it was compressed: so much room a restored one needs.
+    /// Size before compression in bytes, which is the disk space needed for a restore.
     pub copied: u64,
     pub tables: BTreeMap<String, Table>,
 }
 
-/// What a table held.
+/// Row count and checksum of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
     pub rows: u64,
     pub sum: u64,
 }
 
-/// That a backup was restored and compared.
+/// Record of a successful verification.
 #[derive(Debug, Serialize, Deserialize)]
 struct Verified {
     at: i64,
-    /// Of the data: a file that was cut off since is not what was verified.
+    /// Size of the data file when it was verified. A file that was truncated later no longer counts as
+    /// verified.
     bytes: u64,
 }
 
-/// A backup.
+/// A backup at a destination.
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub id: String,
     pub(super) place: Place,
     pub manifest: Manifest,
-    /// Of the sealed data.
+    /// Size of the encrypted data file in bytes.
     pub bytes: u64,
-    /// When it was restored and compared, Unix seconds; `None` = never, or it failed.
+    /// Time of the last verification in Unix seconds, or `None` if the backup was never verified or
+    /// verification failed.
     pub verified: Option<i64>,
-    /// What was saved of the time after it.
+    /// The binary log segments archived after the backup.
     pub chain: Chain,
-    /// What was written after that is in no binary log any more.
+    /// Whether the transactions after the archived segments are no longer in any binary log.
     pub lost: bool,
-    /// It was restored just now, and is no good.
+    /// Whether a verification by this process found the backup to be corrupt.
     pub bad: bool,
 }
 
-/// `20261223-234501`, the time of a backup in UTC.
+/// Returns the ID for a backup taken at `at`, which is the time in UTC, such as `20261223-234501`.
 pub(super) fn id_of(at: i64) -> Result<String, Error> {
-    let at = jiff::Timestamp::from_second(at).map_err(|e| Error::Other(format!("no time: {e}")))?;
+    let at = jiff::Timestamp::from_second(at).map_err(|e| Error::Other(format!("invalid timestamp: {e}")))?;
     Ok(at.strftime("%Y%m%d-%H%M%S").to_string())
 }
 
-/// A time in UTC, for people.
+/// Formats a Unix time in UTC for messages.
 fn shown(at: i64) -> String {
     jiff::Timestamp::from_second(at).unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
 fn parsed<T: serde::de::DeserializeOwned>(what: &str, text: &str) -> Result<T, Error> {
-    serde_json::from_str(text).map_err(|e| Error::File(format!("cannot read its {what}"), e.into()))
+    serde_json::from_str(text).map_err(|e| Error::File(format!("cannot parse {what}"), e.into()))
 }
 
-/// All backups in a place, the newest first, and what looks like one and is damaged, in words.
+/// Lists the backups at a destination, newest first. Also returns a message for each damaged or incomplete
+/// backup.
 ///
 /// # Errors
-/// When the place cannot be read.
+/// If the destination cannot be read.
 pub async fn list(from: &Place) -> Result<(Vec<Entry>, Vec<String>), Error> {
     let (mut entries, mut damaged) = (Vec::new(), Vec::new());
-    // Each has small files to fetch: some at a time.
+    // Each backup requires a few small downloads, so load several concurrently.
     let found = from.files(None).await?.into_iter().rev();
     let mut found = stream::iter(found.map(|(id, files)| async move {
         let entry = entry(from, &id, &files).await;
@@ -110,34 +114,35 @@ pub async fn list(from: &Place) -> Result<(Vec<Entry>, Vec<String>), Error> {
     while let Some((id, entry)) = found.next().await {
         match entry {
             Ok(entry) => entries.push(entry),
-            Err(error) => damaged.push(format!("{id} is no backup, or not yet: {error}")),
+            Err(error) => damaged.push(format!("{id} is incomplete or not a valid backup: {error}")),
         }
     }
     Ok((entries, damaged))
 }
 
-/// The backup of this name.
+/// Returns the backup with the given ID.
 ///
 /// # Errors
-/// When there is none, or it is damaged.
+/// If the backup does not exist or is damaged.
 pub async fn named(from: &Place, id: &str) -> Result<Entry, Error> {
     let files = if is_id(id) { from.files(Some(id)).await?.remove(id) } else { None };
     let files = files.ok_or_else(|| {
         let from = from.shown();
         Error::Other(format!(
-            "there is no backup {id} in {from}; `elpis backup list --from {from}` shows what there is"
+            "backup {id} not found in {from}; run `elpis backup list --from {from}` to see the \
+             available backups"
         ))
     })?;
     entry(from, id, &files).await
 }
 
 async fn entry(from: &Place, id: &str, files: &Files) -> Result<Entry, Error> {
-    let missing = |name| Error::Other(format!("it has no {name}"));
+    let missing = |name| Error::Other(format!("{name} is missing"));
     files.get(MANIFEST).ok_or_else(|| missing(MANIFEST))?;
     let bytes = *files.get(DATA).ok_or_else(|| missing(DATA))?;
     let manifest: Manifest = parsed(MANIFEST, &from.read(id, MANIFEST).await?)?;
     if manifest.version != VERSION {
-        let text = format!("the backup {id} has version {}, this program knows {VERSION}", manifest.version);
+        let text = format!("backup {id} has format version {}, but this version of Elpis supports only {VERSION}", manifest.version);
         return Err(Error::Other(text));
     }
     let verified = match files.get(VERIFIED) {
@@ -150,18 +155,19 @@ async fn entry(from: &Place, id: &str, files: &Files) -> Result<Entry, Error> {
     Ok(Entry { id: id.to_owned(), place: from.clone(), manifest, bytes, verified, chain, lost, bad: false })
 }
 
-/// Removes backups of this cluster that are older than the rule keeps; the answer is how many. Of those that were not
-/// verified only the newest stays, until a verified one is newer. `node`: whose disk may be used on the way.
+/// Deletes the cluster's backups that the retention policy no longer covers, and returns how many were
+/// deleted. Of the unverified backups only the newest is kept, and only until a newer backup is verified.
+/// `node` is the node's data directory, used for temporary files.
 ///
 /// # Errors
-/// When the folder cannot be read or changed.
+/// If the destination cannot be read or modified.
 pub async fn tidy(from: &Place, uuid: &str, node: &Path) -> Result<usize, Error> {
     let own = list(from).await?.0.into_iter().filter(|entry| entry.manifest.uuid == uuid);
     let (mut verified, others): (Vec<Entry>, Vec<Entry>) = own.partition(|entry| entry.verified.is_some());
     let kept = super::keep::kept(&verified.iter().map(|entry| entry.manifest.at).collect::<Vec<_>>());
     let newest = kept.last().copied().unwrap_or(0);
     let mut gone = 0;
-    // The newest is the first.
+    // The list is sorted newest first.
     for (at, entry) in others.iter().enumerate() {
         if at > 0 || entry.manifest.at < newest {
             let older = verified.iter_mut().find(|older| older.manifest.at < entry.manifest.at);
@@ -173,7 +179,8 @@ pub async fn tidy(from: &Place, uuid: &str, node: &Path) -> Result<usize, Error>
     let mut older: Option<Entry> = None;
     for entry in verified.into_iter().rev() {
         let old = !kept.contains(&entry.manifest.at);
-        // Two of a day: one of them goes, and what was written between them stays.
+        // If one of two backups from the same day is deleted, the transactions between them must remain
+        // restorable.
         let needed = old && super::keep::is_recent(entry.until(), newest) && !entry.chain.is_empty();
         if old && (!needed || hand_over(&entry, older.as_mut(), node).await?) {
             entry.remove().await?;
@@ -185,10 +192,10 @@ pub async fn tidy(from: &Place, uuid: &str, node: &Path) -> Result<usize, Error>
     Ok(gone)
 }
 
-/// Removes a backup that is no good. What was saved after it belongs to the one before it.
+/// Deletes a corrupt backup after moving its segments to the previous verified backup.
 ///
 /// # Errors
-/// When the place cannot be read or changed.
+/// If the destination cannot be read or modified.
 pub async fn discard(entry: &Entry, node: &Path) -> Result<(), Error> {
     let manifest = &entry.manifest;
     let mut before = list(&entry.place).await?.0.into_iter().filter(|one| {
@@ -198,14 +205,16 @@ pub async fn discard(entry: &Entry, node: &Path) -> Result<(), Error> {
     entry.remove().await
 }
 
-/// Gives what was saved after a backup to the one before it, if they join.
+/// Moves the segments of a backup to the previous backup. Returns false, and moves nothing, if the chains are
+/// not contiguous.
 async fn hand_over(entry: &Entry, older: Option<&mut Entry>, node: &Path) -> Result<bool, Error> {
     let Some(older) = older else { return Ok(false) };
     let joined = older.chain.and(&entry.chain);
     if joined.end() != entry.chain.end() {
         return Ok(false);
     }
-    // The last one first: if this is interrupted, what is left joins, and goes next time.
+    // Move the last segment first. After an interruption the remaining segments still form a chain and are
+    // moved next time.
     for piece in joined.pieces.iter().rev().filter(|piece| !older.chain.pieces.contains(piece)) {
         entry.place.hand_over(&piece.name(), piece.bytes, (&entry.id, &older.id), node).await?;
     }
@@ -214,10 +223,10 @@ async fn hand_over(entry: &Entry, older: Option<&mut Entry>, node: &Path) -> Res
 }
 
 impl Entry {
-    /// Removes it. Half of one is never listed.
+    /// Deletes the backup. A partially deleted backup is never listed.
     ///
     /// # Errors
-    /// When it stays.
+    /// If the backup cannot be deleted.
     pub async fn remove(&self) -> Result<(), Error> {
         self.place.remove(&self.id).await
     }
@@ -226,33 +235,33 @@ impl Entry {
         self.place.file(&self.id, DATA, self.bytes)
     }
 
-    /// Its last transaction; `None` = nothing can follow it.
+    /// Returns the backup's last transaction. If it is `None`, no segments can follow the backup.
     #[must_use]
     pub fn begin(&self) -> Option<Gtid> {
         self.chain.begin
     }
 
-    /// Unix seconds of its rows.
+    /// Returns the time of the snapshot in Unix seconds.
     fn moment(&self) -> i64 {
         self.manifest.moment.max(self.manifest.at)
     }
 
-    /// Whether what was written after that, or a part of it, is not there.
+    /// Returns whether transactions after the end of the segment chain are missing.
     #[must_use]
     pub fn gap(&self) -> bool {
         self.lost || self.chain.broken
     }
 
-    /// Until when it can be restored, Unix seconds.
+    /// Returns the latest time to which the backup can be restored, in Unix seconds.
     #[must_use]
     pub fn until(&self) -> i64 {
         self.chain.until().unwrap_or(0).max(self.moment())
     }
 
-    /// The moment that a restore reaches, Unix seconds.
+    /// Returns the time that a restore to `target` reaches, in Unix seconds.
     ///
     /// # Errors
-    /// When that is before the backup, or after what was saved.
+    /// If the target is before the backup or after the last archived transaction.
     pub fn reached(&self, until: Until) -> Result<i64, Error> {
         let (from, to) = (self.moment(), self.until());
         match until {
@@ -261,20 +270,22 @@ impl Entry {
             Until::Second(at) if at > from && at <= to => Ok(at),
             Until::Second(at) => {
                 let other = match at <= from {
-                    true => "an older backup may reach it",
-                    false if self.gap() => "what was written next is lost; a newer backup may reach it",
-                    false => "`--until latest` takes all that was saved, and a newer backup may reach it",
+                    true => "try an older backup",
+                    false if self.gap() => "later transactions are missing from the archive; try a newer backup",
+                    false => "use `--until latest` to restore all archived transactions, or try a newer backup",
                 };
                 let [at, from, to] = [at, from, to].map(shown);
                 Err(Error::Other(format!(
-                    "the backup {} can be restored to a time after {from} and until {to} (UTC), not to {at}: {other}",
+                    "backup {} can only be restored to a time after {from} and up to {to} (UTC), not \
+                     to {at}: {other}",
                     self.id
                 )))
             }
         }
     }
 
-    /// Notes how a comparison went: what was verified before and is not any more loses its mark.
+    /// Records the time of a successful verification. `None` means that verification failed and removes any
+    /// earlier record.
     pub(super) async fn mark(&mut self, at: Option<i64>) -> Result<(), Error> {
         let body = at.map(|at| serde_json::json!(Verified { at, bytes: self.bytes }).to_string());
         self.place.write(&self.id, VERIFIED, body).await?;
@@ -336,9 +347,9 @@ mod tests {
         entry.mark(Some(5)).await.unwrap();
         assert_eq!(named(&place, &id).await.unwrap().verified, Some(5));
         fs::write(folder.path().join(&id).join(DATA), "seal").unwrap();
-        assert_eq!(named(&place, &id).await.unwrap().verified, None, "the data is not what it was");
+        assert_eq!(named(&place, &id).await.unwrap().verified, None, "the data file has changed since verification");
         entry.mark(None).await.unwrap();
-        // Whole and verified, or older than one that is.
+        // An unverified backup is pruned only if it is older than a verified one.
         named(&place, &id).await.unwrap().mark(Some(6)).await.unwrap();
         let node = folder.path();
         let removed =
@@ -371,13 +382,15 @@ mod tests {
         assert!(entry.reached(Until::Second(at + 1)).is_err());
     }
 
-    /// One of two backups of a day goes; each moment between them can still be reached, from the one before.
+    /// When one of two backups from the same day is pruned, every point in time between them can still be
+    /// restored from the earlier backup.
     #[tokio::test]
     async fn what_was_saved_after_a_backup_outlives_it_for_days() {
         let folder = tempfile::tempdir().unwrap();
         let place = Place::Folder(folder.path().to_owned());
         let day = 86_400;
-        // Last transaction of each, and what was saved after it: number before, last number.
+        // Creates a backup from its time, last sequence number and segments, given as (preceding, last)
+        // sequence numbers.
         let put = |at: i64, begin: u64, pieces: &[(u64, u64)]| {
             let mut held: Manifest = serde_json::from_slice(&manifest(VERSION)).unwrap();
             (held.at, held.moment, held.gtid) = (at, at, format!("0-1-{begin}"));
@@ -398,11 +411,11 @@ mod tests {
             let all = list(&place).await.unwrap().0;
             all.iter().map(|entry| entry.chain.end().unwrap().seq).collect::<Vec<_>>()
         };
-        // The first has nobody before it, and is needed.
+        // The first backup is kept, because it has no predecessor that could take over its segments.
         assert_eq!(tidy(&place, "u", folder.path()).await.unwrap(), 1);
         assert_eq!(ends().await, [40, 40]);
         assert!(!list(&place).await.unwrap().0[1].gap());
-        // Eight days later only the rule counts.
+        // Eight days later, only the retention policy applies.
         put(noon + 8 * day, 90, &[]);
         put(noon + 9 * day, 95, &[]);
         assert_eq!(tidy(&place, "u", folder.path()).await.unwrap(), 1);

@@ -1,16 +1,17 @@
-//! Which backups are kept. PURE; times are Unix seconds, days and weeks those of UTC.
+//! The backup retention policy. Does no I/O. Times are Unix seconds, and days and weeks are in UTC.
 
 use std::collections::BTreeSet;
 
 const DAY: i64 = 86_400;
-/// The newest backup of each of the last so many days, weeks and months that have one.
+/// Number of daily backups to keep, followed by the weekly and monthly counts. The newest backup of each
+/// period is kept, and periods without a backup are not counted.
 const DAYS: usize = 7;
 const WEEKS: usize = 4;
 const MONTHS: usize = 12;
 
-/// Of these backups, those that are kept.
+/// Returns the times of the backups to keep.
 pub(super) fn kept(made: &[i64]) -> BTreeSet<i64> {
-    // The first of January 1970 was a Thursday; weeks begin on Mondays.
+    // 1 January 1970 was a Thursday, and weeks start on Monday.
     let week = |at: i64| (at.div_euclid(DAY) + 3).div_euclid(7);
     let month = |at: i64| {
         let date = jiff::Timestamp::from_second(at).unwrap_or_default().to_zoned(jiff::tz::TimeZone::UTC);
@@ -32,7 +33,7 @@ pub(super) fn kept(made: &[i64]) -> BTreeSet<i64> {
     kept
 }
 
-/// Whether a backup is of the days of which everything is kept.
+/// Returns whether a time is within the daily retention period, in which all archived transactions are kept.
 pub(super) fn is_recent(made: i64, newest: i64) -> bool {
     newest - made < i64::try_from(DAYS).unwrap_or(0) * DAY
 }
@@ -47,11 +48,11 @@ mod tests {
 
     #[test]
     fn seven_days_four_weeks_and_twelve_months_stay() {
-        // Wednesday; one a day at 3 o'clock for two years before.
+        // One backup a day at 03:00 for two years, ending on a Wednesday.
         let last = at("2026-12-23T03:00:00Z");
         let all: Vec<i64> = (0..730).map(|day| last - day * DAY).collect();
         let days = ["12-23", "12-22", "12-21", "12-20", "12-19", "12-18", "12-17"];
-        // The last day of each week, of which the newest is not over.
+        // The last day of each week. The newest week is still incomplete.
         let weeks = ["12-23", "12-20", "12-13", "12-06"];
         let months = [
             "11-30", "10-31", "09-30", "08-31", "07-31", "06-30", "05-31", "04-30", "03-31", "02-28", "01-31",
@@ -67,8 +68,8 @@ mod tests {
         for (what, made, gone) in [
             ("none", &[][..], &[][..]),
             ("one", &["2026-01-01T00:00:00Z"], &[]),
-            ("two on a day", &["2026-01-01T01:00:00Z", "2026-01-01T23:00:00Z"], &["2026-01-01T01:00:00Z"]),
-            ("two years without any", &["2024-01-01T00:00:00Z", "2026-01-01T00:00:00Z"], &[]),
+            ("two on the same day", &["2026-01-01T01:00:00Z", "2026-01-01T23:00:00Z"], &["2026-01-01T01:00:00Z"]),
+            ("two years apart", &["2024-01-01T00:00:00Z", "2026-01-01T00:00:00Z"], &[]),
         ] {
             let made = of(made);
             let kept = kept(&made);

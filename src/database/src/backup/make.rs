@@ -1,4 +1,5 @@
-//! Makes a backup: `mariadb-backup` copies the server's files, a second connection counts the rows of the same moment.
+//! Backup creation. `mariadb-backup` copies the server's files while a second connection computes row counts
+//! and checksums from the same snapshot.
 
 use super::age::{Recipient, Seal};
 use super::entry::{DATA, Entry, MANIFEST, Manifest, VERSION, id_of, named};
@@ -26,28 +27,30 @@ use tokio::process::{ChildStderr, ChildStdout};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
-/// File that is put on another machine to see whether it may be.
+/// File written to a remote destination to test write access.
 const TRIAL: &str = "elpis-trial";
-/// One backup at a time goes into a folder.
+/// Lock file that allows only one backup at a time per directory.
 const LOCK: &str = ".lock";
-/// No commit ends between these two lines of `mariadb-backup`.
+/// Log line of `mariadb-backup` after which commits are blocked. They remain blocked until the
+/// `POSITION_MARKER` line.
 const STANDS: &str = "Acquired locks for BACKUP STAGE BLOCK_COMMIT";
-/// Before this it says what moment its copy is of.
+/// Text that precedes the binary log position of the copy in the log of `mariadb-backup`.
 const POSITION: &str = "binlog position: filename ";
-/// So often it is begun anew when the counts are not of the copy's moment: the machine was too busy.
+/// Maximum number of attempts. An attempt is repeated if the machine was too busy to take the checksum
+/// snapshot while commits were blocked.
 const TRIES: u32 = 3;
-/// Bytes a second that are copied at most: the disk is the cluster's first.
+/// Maximum copy rate in bytes per second, so that the cluster's own disk I/O has priority.
 const RATE: f64 = (30 << 20) as f64;
-/// So far ahead it may be: a shorter sleep lasts longer than it should.
+/// How far the copy may run ahead of the rate limit before sleeping. Shorter sleeps would overshoot.
 const AHEAD: Duration = Duration::from_millis(20);
-/// Last lines of a program that failed.
+/// Number of trailing log lines to report when `mariadb-backup` fails.
 const TAIL: usize = 6;
-/// Longest wait for a server to say how it stands.
+/// How long to keep retrying a replication status query that times out.
 const ANSWERS: Duration = Duration::from_secs(15);
-/// A replica may be so far behind, seconds.
+/// Maximum replication lag in seconds for a replica to be backed up.
 const BEHIND: u64 = 60;
 
-/// Whose backup it is.
+/// The cluster, node and Elpis version that a backup comes from.
 #[derive(Clone, Debug)]
 pub struct About {
     pub cluster: String,
@@ -56,7 +59,8 @@ pub struct About {
     pub program: String,
 }
 
-/// The folder of a backup that is not whole yet; removed unless it gets its name.
+/// Guard for the directory of an incomplete backup. Removes the directory on drop unless the path has been
+/// cleared.
 struct Part(Option<PathBuf>);
 
 impl Drop for Part {
@@ -67,10 +71,11 @@ impl Drop for Part {
     }
 }
 
-/// Copies the database of the node with this data folder to a place, readable for these recipients.
+/// Backs up the database of the node whose data directory is `node`, encrypting it for `recipients`.
 ///
 /// # Errors
-/// When the node has no copy that is up to date, or the place does not take it. Then no backup is left there.
+/// If the node has no up-to-date copy of the database, or the destination cannot be written to. No backup is
+/// left at the destination in that case.
 pub async fn make(node: &Path, to: &Place, about: &About, recipients: &[Recipient]) -> Result<Entry, Error> {
     follows(node).await?;
     let away = match to {
@@ -80,40 +85,42 @@ pub async fn make(node: &Path, to: &Place, about: &About, recipients: &[Recipien
         }
         Place::Away(away) => away,
     };
-    // What a slow line or a machine that is away holds up must not be the database, whose commits stand still at the end.
+    // Stage the backup locally. Commits are blocked at the end of the copy, and a slow link or an unreachable
+    // server must not prolong that.
     let own = outgoing(node);
-    let _lock = lock(&own.with_extension("lock"), "this node is bringing another backup to another machine")?;
+    let _lock = lock(&own.with_extension("lock"), "this node is already uploading another backup")?;
     let note = own.with_extension("note");
     let id = away.sweep(&note).await;
-    // Of one that was ended between its data and its manifest.
+    // Remove a backup that was interrupted between uploading its data and its manifest.
     if !id.is_empty()
         && to.files(Some(&id)).await?.get(&id).is_some_and(|files| !files.contains_key(MANIFEST))
     {
         to.remove(&id).await?;
     }
     let _ = fs::remove_file(&note);
-    // After that: what was left there may have filled it.
+    // Check only after the cleanup, because the leftovers may have filled the destination.
     try_out(to).await?;
     remove(&own);
-    let failed = |e| Error::File(format!("cannot make {}", own.display()), e);
+    let failed = |e| Error::File(format!("cannot create {}", own.display()), e);
     make_own(&own).map_err(failed)?;
     let _outgoing = Part(Some(own.clone()));
     let made = make_in(node, &own, about, recipients, Some(&own)).await?;
     let folder = own.join(&made.id);
     away.put_file(&format!("{}/{DATA}", made.id), &folder.join(DATA), &note).await?;
-    // With its manifest it is a backup.
+    // Uploading the manifest completes the backup.
     let manifest = Place::Folder(own.clone()).read(&made.id, MANIFEST).await?;
     to.write(&made.id, MANIFEST, Some(manifest)).await?;
     let _ = fs::remove_file(&note);
     named(to, &made.id).await
 }
 
-/// What is on its way to another machine.
+/// Returns the staging directory for backups to a remote destination.
 fn outgoing(node: &Path) -> PathBuf {
     Folder::of(node).path("outgoing")
 }
 
-/// Removes what a killed process has left of a backup for another machine: the next one may be made on another node.
+/// Removes staged backups left behind by a killed process. The next backup would not clean them up if it ran
+/// on another node.
 pub fn clear(node: &Path) {
     for own in [outgoing(node), Folder::of(node).path("log-out")] {
         if own.exists() && lock(&own.with_extension("lock"), "").is_ok() {
@@ -122,10 +129,10 @@ pub fn clear(node: &Path) {
     }
 }
 
-/// Whether a place takes backups.
+/// Checks that backups can be written to a destination.
 ///
 /// # Errors
-/// When it does not, with what to do about it.
+/// If the destination is not writable. The message explains how to fix it.
 pub async fn try_out(to: &Place) -> Result<(), Error> {
     match to {
         Place::Folder(folder) => {
@@ -140,11 +147,12 @@ pub async fn try_out(to: &Place) -> Result<(), Error> {
 
 fn refused(to: &Path, error: std::io::Error) -> Error {
     let text =
-        format!("{} cannot be written to: mount it, or make it and give it to this user", to.display());
+        format!("cannot write to {} (mount it, or create it and make this user its owner)", to.display());
     Error::File(text, error)
 }
 
-/// `spare`: the disk of this folder is the database's, too, and must keep room for it.
+/// Creates a backup in the local directory `to`. If `shared_disk` is set, that directory is on the database
+/// disk, and the backup is aborted when free space there becomes critical.
 async fn make_in(
     node: &Path,
     to: &Path,
@@ -154,10 +162,10 @@ async fn make_in(
 ) -> Result<Entry, Error> {
     let folder = Folder::of(node);
     let refused = |e| refused(to, e);
-    let _lock = lock(&to.join(LOCK), &format!("another backup is being made in {}", to.display()))?;
+    let _lock = lock(&to.join(LOCK), &format!("another backup is in progress in {}", to.display()))?;
     for left in fs::read_dir(to).map_err(refused)?.flatten() {
         if left.file_name().to_string_lossy().starts_with(PART) {
-            tracing::info!(folder = %left.path().display(), "a backup that never became whole is removed");
+            tracing::info!(folder = %left.path().display(), "removing an incomplete backup");
             remove(&left.path());
         }
     }
@@ -165,21 +173,23 @@ async fn make_in(
         if let Some(entry) = attempt(&folder, to, about, recipients, spare).await? {
             return Ok(entry);
         }
-        tracing::warn!("rows were written between the copy and the count; once more");
+        tracing::warn!("rows were written between the copy and the checksum snapshot; retrying");
     }
-    let late = "this machine is too busy: rows are written before they are counted; try again later, or on another node";
+    let late = "this machine is too busy to take a consistent checksum snapshot; try again later, or on another \
+     node";
     attempt(&folder, to, about, recipients, spare).await?.ok_or_else(|| Error::Other(late.to_owned()))
 }
 
-/// Whether a node's copy of the database follows the primary; false = it is the primary.
+/// Returns true if the node's database is an up-to-date replica, and false if it is the primary.
 ///
 /// # Errors
-/// When its rows are not the cluster's of now.
+/// If the node has no copy of the database, or its copy is not up to date.
 pub async fn follows(node: &Path) -> Result<bool, Error> {
     let (folder, begin) = (Folder::of(node), Instant::now());
     loop {
         match standing(&folder).await {
-            // Its supervisor has to know at once; here a busy machine may take its time.
+            // The query timeout is short because the supervisor needs fast results. A backup can wait for a
+            // busy machine.
             Err(Error::Silent(..)) if begin.elapsed() < ANSWERS => {}
             done => return done,
         }
@@ -190,17 +200,18 @@ async fn standing(folder: &Folder) -> Result<bool, Error> {
     let text = |text: &str| Err(Error::Other(text.to_owned()));
     if !folder.has_copy() {
         return text(
-            "this node has no copy of the database; `elpis cluster status` shows which node has one",
+            "this node has no copy of the database; run `elpis cluster status` to see which nodes have \
+             one",
         );
     }
     let mut sql = Sql::new(folder.socket());
-    let rows = sql.ask("a look at replication", REPLICA).await?;
+    let rows = sql.ask("reading the replication status", REPLICA).await?;
     let Some(row) = rows.first() else {
-        let rows = sql.ask("a look at its settings", "SELECT @@read_only AS closed").await?;
+        let rows = sql.ask("reading server variables", "SELECT @@read_only AS closed").await?;
         return match rows.first().is_some_and(|row| column(row, "closed") == "0") {
             true => Ok(false),
             false => text(
-                "this node's copy of the database neither leads nor follows at the moment; try again later",
+                "this node's database is currently neither the primary nor a replica; try again later",
             ),
         };
     };
@@ -210,16 +221,18 @@ async fn standing(folder: &Folder) -> Result<bool, Error> {
         return Ok(true);
     }
     text(
-        "this node's copy of the database does not follow the primary at the moment; wait, or run it on another node",
+        "this node's replica is currently stopped or lagging behind the primary; wait, or run the \
+         command on another node",
     )
 }
 
-/// Unix seconds.
+/// Returns the current time in Unix seconds.
 fn now() -> i64 {
     i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()).unwrap_or(0)
 }
 
-/// `None` = the counts are of another moment.
+/// Makes one attempt at a backup. Returns `None` if the checksum snapshot does not match the copy's binary
+/// log position.
 async fn attempt(
     folder: &Folder,
     to: &Path,
@@ -230,27 +243,29 @@ async fn attempt(
     let at = now();
     let id = id_of(at)?;
     let path = to.join(format!("{PART}{id}"));
-    let refused = |e| Error::File(format!("{} cannot be written to", to.display()), e);
+    let refused = |e| Error::File(format!("cannot write to {}", to.display()), e);
     make_own(&path).map_err(refused)?;
     let mut part = Part(Some(path.clone()));
     let mut rows = connect(folder.socket()).await?;
     let mut child = copying(folder, "tmp/backup-out", Stdio::piped())?;
     let (Some(copy), Some(said)) = (child.stdout.take(), child.stderr.take()) else {
-        return Err(Error::Other("mariadb-backup has no output".to_owned()));
+        return Err(Error::Other("cannot capture the output of mariadb-backup".to_owned()));
     };
     let mut told = Told::default();
     let (written, moment) =
         tokio::join!(write(copy, path.join(DATA), recipients, spare), listen(said, &mut rows, &mut told));
-    // A program whose output nobody takes says that its output broke: that is not why.
+    // Report a write error first. In that case `mariadb-backup` only complains about a broken pipe, which is
+    // not the cause.
     let copied = written?;
     let log = moment?;
-    let status = within("mariadb-backup did not end", child.wait()).await?;
+    let status = within("mariadb-backup did not exit", child.wait()).await?;
     if !status.is_ok_and(|status| status.success()) {
         return Err(Error::Other(format!("mariadb-backup failed: {}", told.tail.join(" | "))));
     }
     let log = log.ok_or_else(|| {
         Error::Other(
-            "mariadb-backup did not say when commits stand still: its version is not known here".to_owned(),
+            "mariadb-backup did not report when it blocked commits; this version of mariadb-backup is \
+             not supported".to_owned(),
         )
     })?;
     if told.position.is_some_and(|position| position != log) {
@@ -283,16 +298,17 @@ async fn attempt(
     named(&Place::Folder(to.to_owned()), &id).await.map(Some)
 }
 
-/// What `mariadb-backup` said.
+/// Information parsed from the log of `mariadb-backup`.
 #[derive(Default)]
 struct Told {
     tail: Vec<String>,
-    /// The copy's moment, and the same in Unix seconds.
+    /// Binary log position of the copy. `snapshot_at` is the corresponding time in Unix seconds.
     position: Option<String>,
     moment: i64,
 }
 
-/// Listens to it to its end. While no commit can end, `rows` gets its view of them; the answer is the view's moment.
+/// Reads the log of `mariadb-backup` to the end. Starts a consistent snapshot on `conn` while commits are
+/// blocked, and returns the snapshot's binary log position.
 async fn listen(
     said: ChildStderr,
     rows: &mut MySqlConnection,
@@ -303,7 +319,7 @@ async fn listen(
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line).into_owned();
         if line.contains(STANDS) {
-            moment = Some(within("MariaDB did not answer", stand_still(rows)).await??);
+            moment = Some(within("MariaDB did not respond", stand_still(rows)).await??);
             told.moment = now();
         }
         if let Some((_, position)) = line.split_once(POSITION) {
@@ -318,7 +334,8 @@ async fn listen(
     Ok(moment)
 }
 
-/// Compresses and seals what comes into a file, and has it on the disk when it returns. The answer is what came, in bytes.
+/// Compresses and encrypts the stream into a file and syncs the file to disk. Returns the uncompressed size
+/// in bytes.
 async fn write(
     mut from: ChildStdout,
     path: PathBuf,
@@ -328,14 +345,15 @@ async fn write(
     let (to, mut pieces) = mpsc::channel::<Vec<u8>>(WAITING);
     let (done, over) = oneshot::channel();
     let (name, recipients) = (path.display().to_string(), recipients.to_vec());
-    // Not one of the runtime's threads: it would wait for a network drive that never answers again.
+    // Use a dedicated thread, because the runtime would wait forever for one of its own threads that hangs on
+    // a network drive.
     std::thread::spawn(move || {
         let mut work = || -> std::io::Result<()> {
             let file = File::options().create_new(true).write(true).mode(0o600).open(&path)?;
             let seal = Seal::new(BufWriter::with_capacity(PIECE, file), &recipients)?;
             let mut packed = GzEncoder::new(seal, Compression::fast());
             while let Some(piece) = pieces.blocking_recv() {
-                // An empty one is the end; without it the copy broke off.
+                // An empty chunk marks the end. If the channel closes without one, the copy was interrupted.
                 if piece.is_empty() {
                     let mut file = packed.finish()?.finish()?;
                     file.flush()?;
@@ -343,7 +361,7 @@ async fn write(
                 }
                 packed.write_all(&piece)?;
             }
-            Err(std::io::Error::other("the copy broke off"))
+            Err(std::io::Error::other("the backup stream was interrupted"))
         };
         let _ = done.send(work());
     });
@@ -352,33 +370,33 @@ async fn write(
         let mut piece = vec![0; PIECE];
         let read = tokio::time::timeout(LONG, from.read(&mut piece)).await;
         let read = read.map_err(|_| {
-            Error::Other(format!("mariadb-backup gave nothing for {} s: it was given up", LONG.as_secs()))
+            Error::Other(format!("mariadb-backup produced no output for {} s; giving up", LONG.as_secs()))
         })?;
-        let count = read.map_err(|e| Error::File("the copy broke off".to_owned(), e))?;
+        let count = read.map_err(|e| Error::File("the backup stream was interrupted".to_owned(), e))?;
         piece.truncate(count);
         bytes += count as u64;
         if let Some((free, total)) = spare.and_then(disk::measure)
             && Room::Critical.next(free, total) >= Room::Critical
         {
-            let text = "a backup for another machine is made on this node's disk first, and that has no room left: make room, or \
-                        run it on another node";
+            let text = "not enough disk space on this node to stage the backup before uploading it; free up disk \
+             space, or run the command on another node";
             return Err(Error::Other(text.to_owned()));
         }
         let ahead = Duration::from_secs_f64(bytes as f64 / RATE).saturating_sub(begin.elapsed());
         if ahead > AHEAD {
             sleep(ahead).await;
         }
-        let sent = within(&format!("{name} took nothing"), to.send(piece)).await?;
+        let sent = within(&format!("{name} did not accept data"), to.send(piece)).await?;
         if count == 0 || sent.is_err() {
             break;
         }
     }
     let ended = tokio::time::timeout(LONG, over).await;
-    let ended = ended.map_err(|_| Error::Other(format!("the disk of {name} does not finish writing")))?;
-    let ended = ended.unwrap_or_else(|_| Err(std::io::Error::other("the writing thread ended")));
+    let ended = ended.map_err(|_| Error::Other(format!("timed out flushing {name} to disk")))?;
+    let ended = ended.unwrap_or_else(|_| Err(std::io::Error::other("the writer thread exited unexpectedly")));
     ended.map(|()| bytes).map_err(|e| {
         Error::File(
-            format!("the backup cannot be written to {name}: make room there, or choose another folder"),
+            format!("cannot write the backup to {name} (free up space, or choose another destination)"),
             e,
         )
     })

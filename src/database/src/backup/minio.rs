@@ -1,18 +1,18 @@
-//! MinIO, a store of the S3-compatible kind, for tests.
-#![allow(dead_code)] // each test program uses its part
+//! A MinIO server, used as S3-compatible storage in tests.
+#![allow(dead_code)] // each test binary uses a different subset
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Its key, and a bucket that is there.
+/// Access key of the server. `PASSWORD` is the secret key, and `BUCKET` is created at startup.
 pub(crate) const USER: &str = "elpis-test";
 pub(crate) const PASSWORD: &str = "s3cret-s3cret";
 pub(crate) const BUCKET: &str = "site";
 const STARTS: Duration = Duration::from_secs(60);
 
-/// A running one; killed at its end.
+/// A running MinIO server, killed on drop.
 pub(crate) struct Minio {
     process: Child,
     address: SocketAddr,
@@ -25,7 +25,7 @@ impl Drop for Minio {
     }
 }
 
-/// Of the PATH, or as `scripts/setup` puts it.
+/// Returns the binary installed by `scripts/setup`, falling back to `PATH`.
 fn program() -> PathBuf {
     let here = std::env::current_dir().unwrap();
     let mut found = here.ancestors().map(|up| up.join("target/tools/minio/bin/minio"));
@@ -33,7 +33,8 @@ fn program() -> PathBuf {
 }
 
 impl Minio {
-    /// `None` = this machine cannot have one, and has said so.
+    /// Starts a server. Returns `None` if `ELPIS_NO_STORE` is set, which means that the test is to be
+    /// skipped.
     pub(crate) fn start(address: SocketAddr, folder: &Path) -> Option<Minio> {
         if let Ok(why) = std::env::var("ELPIS_NO_STORE") {
             eprintln!("skipped: {why}");
@@ -63,7 +64,7 @@ impl Minio {
         let begin = Instant::now();
         while TcpStream::connect(self.address).is_err() {
             let ended = self.process.try_wait().unwrap();
-            assert!(ended.is_none() && begin.elapsed() < STARTS, "minio does not start: {ended:?}");
+            assert!(ended.is_none() && begin.elapsed() < STARTS, "minio failed to start: {ended:?}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -73,8 +74,8 @@ fn run(address: SocketAddr, folder: &Path) -> Child {
     let mut command = Command::new(program());
     command.arg("server").arg(folder).arg("--address").arg(address.to_string()).arg("--quiet");
     command.envs([("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", PASSWORD), ("MINIO_BROWSER", "off")]);
-    // It asks no other machine for news of itself.
+    // Disable update checks and telemetry.
     command.envs([("MINIO_UPDATE", "off"), ("MINIO_CALLHOME_ENABLE", "off")]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.spawn().expect("minio cannot be started: `make setup` fetches it")
+    command.spawn().expect("cannot start minio; run `make setup` to install it")
 }

@@ -1,4 +1,5 @@
-//! What a restored database must not do until an operator decides: the cluster that was backed up may still be running.
+//! Pauses the jobs that a restored database must not run until an operator resumes them, because the original
+//! cluster may still be running.
 
 use super::sums::one;
 use crate::Error;
@@ -6,35 +7,38 @@ use crate::sql::quoted;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Executor};
 
-/// The other cluster may still write to the history database. The mark keeps retention from deleting what is waiting to be
-/// archived.
+/// The original cluster may still write to the history database. The `history_db_paused` flag stops retention
+/// from deleting data that is waiting to be archived.
 const PAUSE_ARCHIVING: &str = "REPLACE INTO elpis.tconfig (token, value) SELECT 'history_db_paused', '1' FROM elpis.tconfig \
     WHERE token='history_db_enabled' AND TRIM(value)='1'; \
     UPDATE elpis.tconfig SET value='0' WHERE token='history_db_enabled'";
-/// A restore drill must not hide the death of the real cluster. Only this URL is paused, so a drill can use another one.
+/// A restore drill must not mask an outage of the original cluster. Only the current URL is paused, so a
+/// drill can use another one.
 const PAUSE_HEARTBEAT: &str = "REPLACE INTO elpis.tdelivery (token, value) SELECT 'paused_heartbeat', value \
     FROM elpis.tdelivery WHERE token='heartbeat' AND value<>''";
-/// The other cluster has probably sent them since the backup. The store finds them by the start of this result.
+/// The original cluster has probably sent the queued notifications since the backup. The store identifies
+/// them by the prefix of this result text.
 const HOLD_NOTIFICATIONS: &str = "UPDATE elpis.tmessage SET state='held', repeated=1, \
     result='restored from a backup; the cluster that was backed up may have sent it' \
     WHERE state IN ('queued', 'claimed', 'handing')";
 
-/// Backups of the first release have no tables for alerts.
+/// Backups from the first release have no alert tables.
 const HAS_ALERTS: &str = "SELECT COUNT(*) AS value FROM information_schema.tables WHERE table_schema='elpis' \
     AND table_name IN ('tdelivery', 'tmessage')";
 const IS_ARCHIVING_PAUSED: &str = "SELECT value FROM elpis.tconfig WHERE token='history_db_paused'";
 const HEARTBEAT: &str = "SELECT value FROM elpis.tdelivery WHERE token='heartbeat'";
 
-/// What a restore has paused.
+/// The jobs that a restore has paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Paused {
     pub archiving: bool,
     pub heartbeat: bool,
-    /// Notifications that were queued and now need review.
+    /// Number of queued notifications that now need review.
     pub notifications: u64,
 }
 
-/// Pauses archiving, the heartbeat and queued notifications in a restored copy of the cluster with this uuid.
+/// Pauses archiving, the heartbeat and queued notifications in a restored database. `uuid` identifies the
+/// original cluster.
 pub(super) async fn pause(rows: &mut MySqlConnection, uuid: &str) -> Result<Paused, Error> {
     execute(rows, PAUSE_ARCHIVING).await?;
     let archiving = one(rows, IS_ARCHIVING_PAUSED).await? == "1";
@@ -42,7 +46,8 @@ pub(super) async fn pause(rows: &mut MySqlConnection, uuid: &str) -> Result<Paus
         return Ok(Paused { archiving, ..Paused::default() });
     }
     execute(rows, PAUSE_HEARTBEAT).await?;
-    // Idempotency keys contain the cluster's uuid, so remember up to which id they are the other cluster's.
+    // Idempotency keys contain the cluster UUID, so record the highest notification ID that belongs to the
+    // original cluster.
     let origin = format!(
         "INSERT IGNORE INTO elpis.tconfig (token, value) SELECT CONCAT('notification_origin:', id), {} \
          FROM elpis.tmessage ORDER BY id DESC LIMIT 1",
@@ -53,8 +58,8 @@ pub(super) async fn pause(rows: &mut MySqlConnection, uuid: &str) -> Result<Paus
     Ok(Paused { archiving, heartbeat: !one(rows, HEARTBEAT).await?.is_empty(), notifications })
 }
 
-/// Returns the number of changed rows.
+/// Executes a statement and returns the number of affected rows.
 async fn execute(rows: &mut MySqlConnection, sql: &str) -> Result<u64, Error> {
     let done = rows.execute(sqlx::raw_sql(AssertSqlSafe(sql.to_owned()))).await;
-    Ok(done.map_err(|error| Error::Sql("to pause the restored database's jobs", error))?.rows_affected())
+    Ok(done.map_err(|error| Error::Sql("pausing the jobs of the restored database", error))?.rows_affected())
 }

@@ -1,4 +1,4 @@
-//! Where backups lie: a folder, or another machine.
+//! Backup destinations: a local directory or remote storage.
 
 use super::away::{Access, Away, PAUSES};
 use super::bucket::Bucket;
@@ -18,27 +18,27 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Name under which nobody takes a folder for a backup.
+/// Name prefix of backup directories that are being written or deleted. Listings ignore them.
 pub(super) const PART: &str = ".part-";
-/// Largest file beside the data that is read.
+/// Maximum number of bytes read from a metadata file.
 const LARGEST: u64 = 4 << 20;
-/// A file of another machine's that is sent in one request, at most.
+/// Maximum size in bytes of a file that is uploaded in a single request.
 const SMALL: u64 = 1 << 20;
-/// A store is asked again for so long when it is away.
+/// Idle timeout for remote reads, long enough to cover the retries during an outage.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// Pieces of an object that wait to be read.
+/// Maximum number of downloaded chunks waiting to be read.
 const WAITING: usize = 64;
-/// How addresses of other machines begin.
+/// URL schemes of remote destinations.
 const S3: &str = "s3://";
 const SFTP: &str = "sftp://";
 
-/// Files of a backup with their sizes.
+/// The names and sizes of a backup's files.
 pub(super) type Files = BTreeMap<String, u64>;
 
-/// Where backups lie.
+/// A location where backups are stored.
 #[derive(Clone, Debug)]
 pub enum Place {
-    /// A folder of this machine.
+    /// A directory on this machine.
     Folder(PathBuf),
     /// `s3://BUCKET/FOLDER` or `sftp://USER@HOST/FOLDER`.
     Away(Arc<Away>),
@@ -50,17 +50,17 @@ pub(super) fn is_id(name: &str) -> bool {
 }
 
 impl Place {
-    /// Whether an address is one of another machine, which wants a key.
+    /// Returns whether `address` is a remote destination, which requires credentials.
     #[must_use]
     pub fn wants_key(address: &Path) -> bool {
         let address = address.as_os_str().as_encoded_bytes();
         [S3, SFTP].iter().any(|begin| address.starts_with(begin.as_bytes()))
     }
 
-    /// As an operator names it.
+    /// Parses a destination given by the operator.
     ///
     /// # Errors
-    /// When a machine's address or key cannot be one.
+    /// If the URL of a remote destination is invalid, or its credentials are missing or invalid.
     pub fn of(address: &Path, access: &Access) -> Result<Place, Error> {
         let text = address.to_str().unwrap_or_default();
         let away = match (text.strip_prefix(S3), text.strip_prefix(SFTP)) {
@@ -71,7 +71,7 @@ impl Place {
         Ok(Place::Away(Arc::new(away)))
     }
 
-    /// For messages.
+    /// Returns the path or URL for use in messages.
     #[must_use]
     pub fn shown(&self) -> String {
         match self {
@@ -80,7 +80,7 @@ impl Place {
         }
     }
 
-    /// Longest wait for the next byte.
+    /// Returns the maximum time to wait for more data when reading.
     pub(super) fn silence(&self) -> Duration {
         match self {
             Place::Folder(_) => SILENCE,
@@ -88,7 +88,7 @@ impl Place {
         }
     }
 
-    /// What lies there under names of backups; `only`: under this one.
+    /// Lists the files of each backup, by backup ID. `only` restricts the listing to one ID.
     pub(super) async fn files(&self, only: Option<&str>) -> Result<BTreeMap<String, Files>, Error> {
         let folder = match self {
             Place::Folder(folder) => folder,
@@ -104,7 +104,7 @@ impl Place {
         };
         let failed = |e| {
             Error::File(
-                format!("cannot read the folder {} (is its disk or network drive there?)", folder.display()),
+                format!("cannot read directory {} (check that its disk or network drive is mounted)", folder.display()),
                 e,
             )
         };
@@ -117,7 +117,7 @@ impl Place {
             let size = |entry: fs::DirEntry| {
                 Some((entry.file_name().to_string_lossy().into_owned(), entry.metadata().ok()?.len()))
             };
-            // One that cannot be opened is damaged, or somebody else's.
+            // A directory that cannot be opened is damaged or belongs to another user.
             let files = fs::read_dir(folder.join(&id)).into_iter().flatten().flatten().filter_map(size);
             let files = files.collect();
             found.insert(id, files);
@@ -125,7 +125,7 @@ impl Place {
         Ok(found)
     }
 
-    /// A small file of a backup.
+    /// Reads a small file of a backup.
     pub(super) async fn read(&self, id: &str, name: &str) -> Result<String, Error> {
         match self {
             Place::Folder(folder) => {
@@ -138,7 +138,7 @@ impl Place {
         }
     }
 
-    /// Writes one, or removes it.
+    /// Writes a small file of a backup, or deletes it if `body` is `None`.
     pub(super) async fn write(&self, id: &str, name: &str, body: Option<String>) -> Result<(), Error> {
         match (self, body) {
             (Place::Folder(folder), body) => {
@@ -156,16 +156,16 @@ impl Place {
         }
     }
 
-    /// Removes a backup. Half of one is never listed.
+    /// Deletes a backup. A partially deleted backup is never listed.
     pub(super) async fn remove(&self, id: &str) -> Result<(), Error> {
         match self {
             Place::Folder(folder) => {
                 let (held, gone) = (folder.join(id), folder.join(format!("{PART}{id}")));
                 let done = fs::rename(&held, &gone).and_then(|()| fs::remove_dir_all(&gone));
-                done.map_err(|e| Error::File(format!("cannot remove the backup {}", held.display()), e))
+                done.map_err(|e| Error::File(format!("cannot delete backup {}", held.display()), e))
             }
             Place::Away(away) => {
-                // Without its manifest it is none any more.
+                // Delete the manifest first, so that the remaining files no longer count as a backup.
                 away.delete(&format!("{id}/{MANIFEST}")).await?;
                 for (name, _) in away.list(&format!("{id}/")).await? {
                     away.delete(&name).await?;
@@ -175,13 +175,14 @@ impl Place {
         }
     }
 
-    /// Lays a large file beside a backup, whole or under a name that says it is not. `note`: for [`Away::sweep`].
+    /// Adds a large file to a backup. An incomplete file is recognizable by its name. `marker` records the
+    /// upload for [`RemoteStorage::clean_up_upload`].
     pub(super) async fn add(&self, id: &str, name: &str, file: &Path, note: &Path) -> Result<(), Error> {
         let folder = match self {
             Place::Folder(folder) => folder.join(id),
             Place::Away(away) => {
                 let path = format!("{id}/{name}");
-                // Most are small, and go at once.
+                // Most segments are small enough for a single request.
                 let small = fs::metadata(file).is_ok_and(|file| file.len() <= SMALL);
                 return match small.then(|| fs::read(file)) {
                     Some(Ok(body)) => away.put(&path, body, PAUSES.len()).await,
@@ -191,7 +192,8 @@ impl Place {
         };
         let (from, path, part) = (file.to_owned(), folder.join(name), folder.join(format!("{name}.part")));
         let (shown, (done, over)) = (path.display().to_string(), oneshot::channel());
-        // Not one of the runtime's threads: it would wait for a network drive that never answers again.
+        // Use a dedicated thread, because the runtime would wait forever for one of its own threads that
+        // hangs on a network drive.
         std::thread::spawn(move || {
             let copied = fs::copy(&from, &part).and_then(|_| File::open(&part)?.sync_all());
             let _ = done.send(
@@ -200,12 +202,13 @@ impl Place {
         });
         let ended = timeout(LONG, over).await;
         let ended =
-            ended.map_err(|_| Error::Other(format!("the disk of {shown} does not finish writing")))?;
-        let ended = ended.unwrap_or_else(|_| Err(std::io::Error::other("the writing thread ended")));
-        ended.map_err(|e| Error::File(format!("{shown} cannot be written: is there room?"), e))
+            ended.map_err(|_| Error::Other(format!("timed out flushing {shown} to disk")))?;
+        let ended = ended.unwrap_or_else(|_| Err(std::io::Error::other("the writer thread exited unexpectedly")));
+        ended.map_err(|e| Error::File(format!("cannot write {shown} (check the free disk space)"), e))
     }
 
-    /// Moves a file from one backup to another. `node`: whose disk it passes on its way.
+    /// Moves a file from one backup to another. A remote file is copied via a temporary file in the data
+    /// directory `node`, and the original is left to be deleted with its backup.
     pub(super) async fn hand_over(
         &self,
         name: &str,
@@ -224,7 +227,7 @@ impl Place {
             Place::Away(away) => away,
         };
         let own = Folder::of(node).path("log-out");
-        let _lock = lock(&own.with_extension("lock"), "this node is saving binary logs already")?;
+        let _lock = lock(&own.with_extension("lock"), "this node is already archiving binary logs")?;
         let failed = |e| Error::File(format!("cannot use {}", own.display()), e);
         let mut file = File::create(&own).map_err(failed)?;
         let ((send, mut pieces), source) = (mpsc::channel(WAITING), format!("{from}/{name}"));
@@ -241,7 +244,7 @@ impl Place {
         moved
     }
 
-    /// A sealed file of a backup.
+    /// Returns a source for reading an encrypted file of a backup.
     pub(super) fn file(&self, id: &str, name: &str, bytes: u64) -> Source {
         match self {
             Place::Folder(folder) => Source::File(folder.join(id).join(name)),
@@ -255,7 +258,7 @@ impl Place {
     }
 }
 
-/// Bytes for a thread that may block.
+/// A file to be read on a thread that may block.
 pub(super) enum Source {
     File(PathBuf),
     Pieces(Pieces),
@@ -270,7 +273,7 @@ impl Source {
     }
 }
 
-/// What a task reads from a store.
+/// Blocking reader for the chunks that an async task downloads from remote storage.
 pub(super) struct Pieces {
     from: mpsc::Receiver<std::io::Result<Bytes>>,
     piece: Bytes,
@@ -280,7 +283,7 @@ pub(super) struct Pieces {
 impl Read for Pieces {
     fn read(&mut self, to: &mut [u8]) -> std::io::Result<usize> {
         while self.piece.is_empty() && self.left > 0 {
-            let broken = || std::io::Error::new(ErrorKind::NetworkDown, "the connection to the store ended");
+            let broken = || std::io::Error::new(ErrorKind::NetworkDown, "the connection to the backup destination was closed");
             self.piece = self.from.blocking_recv().ok_or_else(broken)??;
         }
         let count = self.piece.len().min(to.len());

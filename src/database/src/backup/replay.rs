@@ -1,5 +1,5 @@
-//! What was written after a backup is applied to its restored copy by the server itself, as a replica applies its source's
-//! log: each piece is laid where it looks for what it has received.
+//! Point-in-time recovery. Each archived segment is written as a relay log, and the scratch server applies it
+//! to the restored backup as a replica would.
 
 use super::age::{Open, Secret};
 use super::binlog::{Events, Kind, MAGIC};
@@ -21,20 +21,21 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Longest wait for the next transaction: one may build a large table anew.
+/// Maximum time to wait for the next transaction to be applied. A single transaction may rebuild a large
+/// table.
 const APPLIES: Duration = Duration::from_secs(4 * 3600);
 const LOOK: Duration = Duration::from_millis(50);
-/// Longest time in which a piece is fetched and opened.
+/// Timeout for downloading and decrypting a segment.
 const FETCHES: Duration = Duration::from_secs(3600);
 
-/// To which moment a backup is restored.
+/// The point in time to which a backup is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// Its own.
+    /// The backup's own snapshot, without replaying any segments.
     Made,
-    /// Everything that was saved after it.
+    /// The last archived transaction.
     Latest,
-    /// As it was when this second began, Unix time.
+    /// The start of this second, in Unix time.
     Second(i64),
 }
 
@@ -48,15 +49,16 @@ impl Until {
     }
 }
 
-/// What a piece holds for this moment.
+/// The result of extracting a segment up to the recovery target.
 struct Laid {
     last: Option<Gtid>,
-    /// What comes next is too late.
+    /// Whether the next transaction is past the recovery target.
     over: bool,
 }
 
 impl Scratch {
-    /// Applies what was saved after the backup. The answer is the last transaction; `None` = none was wanted.
+    /// Replays the archived segments up to `target`. Returns the last transaction applied, or `None` if there
+    /// was none to apply.
     pub(super) async fn replay(
         &self,
         entry: &Entry,
@@ -98,18 +100,19 @@ impl Scratch {
         let name = piece.name();
         let source = entry.place.file(&entry.id, &name, piece.bytes);
         let (secrets, piece, (done, over)) = (secrets.to_vec(), piece.clone(), oneshot::channel());
-        // Not one of the runtime's threads: it would wait for a network drive that never answers again.
+        // Use a dedicated thread, because the runtime would wait forever for one of its own threads that
+        // hangs on a network drive.
         std::thread::spawn(move || {
             let _ = done.send(open(source, &secrets, &piece, &to, until.before()));
         });
-        let late = |_| Error::Silent(FETCHES.as_millis(), "fetching a part of the binary log");
+        let late = |_| Error::Silent(FETCHES.as_millis(), "fetching a binary log segment");
         let laid = timeout(FETCHES, over).await.map_err(late)?;
-        let laid = laid.unwrap_or_else(|_| Err(std::io::Error::other("the reading thread ended")));
+        let laid = laid.unwrap_or_else(|_| Err(std::io::Error::other("the reader thread exited unexpectedly")));
         laid.map_err(|error| entry.broken(&name, error))
     }
 }
 
-/// Opens a piece into a log with all transactions before this second.
+/// Decrypts a segment into a relay log, including only the transactions before the Unix time `before`.
 fn open(source: Source, secrets: &[Secret], piece: &Piece, to: &Path, before: i64) -> std::io::Result<Laid> {
     let from = BufReader::with_capacity(PIECE, source.open()?);
     let mut events = Events::new(GzDecoder::new(Open::new(from, secrets)?))?;
@@ -124,14 +127,14 @@ fn open(source: Source, secrets: &[Secret], piece: &Piece, to: &Path, before: i6
                 break;
             }
             if gtid.seq <= seen.seq {
-                return Err(std::io::Error::new(ErrorKind::InvalidData, "its transactions are in disorder"));
+                return Err(std::io::Error::new(ErrorKind::InvalidData, "the segment's transactions are out of order"));
             }
             (laid.last, seen) = (Some(gtid), gtid);
         }
         events.copy(&mut file)?;
     }
     if !laid.over && seen != piece.last {
-        let text = format!("it ends with {seen}, its name says {}", piece.last);
+        let text = format!("the segment ends at {seen}, but its name indicates {}", piece.last);
         return Err(std::io::Error::new(ErrorKind::InvalidData, text));
     }
     file.flush()?;
@@ -140,20 +143,21 @@ fn open(source: Source, secrets: &[Secret], piece: &Piece, to: &Path, before: i6
 
 async fn asked(rows: &mut MySqlConnection, text: String) -> Result<Vec<MySqlRow>, Error> {
     let asked =
-        within("the restored server did not answer", sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(rows));
-    asked.await?.map_err(|error| Error::Sql("what was written after the backup", error))
+        within("the restored server did not respond", sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(rows));
+    asked.await?.map_err(|error| Error::Sql("checking the progress of the binary log replay", error))
 }
 
-/// Has the server apply a log that lies there, to its last transaction.
+/// Makes the server apply a relay log, and waits until it has applied the transaction `last`.
 async fn apply(rows: &mut MySqlConnection, number: usize, log: &str, last: Gtid) -> Result<(), Bad> {
-    // There is no source, and nobody looks for it: only what lies there is applied.
+    // The source is a placeholder and the I/O thread is never started, so only the existing relay log is
+    // applied.
     let begin = format!(
         "CHANGE MASTER 'log{number}' TO MASTER_HOST='none', MASTER_USE_GTID=no, RELAY_LOG_FILE='{log}', RELAY_LOG_POS=4; \
          START SLAVE 'log{number}' SQL_THREAD"
     );
     let begun =
-        within("the restored server did not answer", rows.execute(sqlx::raw_sql(AssertSqlSafe(begin))));
-    begun.await?.map_err(|error| Error::Sql("what was written after the backup", error))?;
+        within("the restored server did not respond", rows.execute(sqlx::raw_sql(AssertSqlSafe(begin))));
+    begun.await?.map_err(|error| Error::Sql("starting the binary log replay", error))?;
     let (mut reached, mut since) = (String::new(), Instant::now());
     loop {
         let position = asked(rows, "SELECT @@gtid_slave_pos AS position".to_owned()).await?;
@@ -166,7 +170,7 @@ async fn apply(rows: &mut MySqlConnection, number: usize, log: &str, last: Gtid)
         let shown = |name| replica.map(|row| column(row, name)).unwrap_or_default();
         if shown("Slave_SQL_Running") != "Yes" {
             let text = format!(
-                "what was written after {position} cannot be applied to the restored copy: {}",
+                "cannot apply the transactions after {position} to the restored database: {}",
                 shown("Last_SQL_Error")
             );
             return Err(Bad::Backup(Error::Other(text)));
@@ -176,12 +180,12 @@ async fn apply(rows: &mut MySqlConnection, number: usize, log: &str, last: Gtid)
         }
         if since.elapsed() > APPLIES {
             return Err(
-                Error::Silent(APPLIES.as_millis(), "applying what was written after the backup").into()
+                Error::Silent(APPLIES.as_millis(), "replaying binary logs").into()
             );
         }
         sleep(LOOK).await;
     }
     let end = format!("STOP SLAVE 'log{number}'; RESET SLAVE 'log{number}' ALL");
-    let ended = within("the restored server did not answer", rows.execute(sqlx::raw_sql(AssertSqlSafe(end))));
-    ended.await?.map(|_| ()).map_err(|error| Error::Sql("to forget a log that was applied", error).into())
+    let ended = within("the restored server did not respond", rows.execute(sqlx::raw_sql(AssertSqlSafe(end))));
+    ended.await?.map(|_| ()).map_err(|error| Error::Sql("cleaning up after the binary log replay", error).into())
 }

@@ -1,5 +1,6 @@
-//! A backup takes the place of a cluster's database: first it lies ready beside that, then the node agent makes a new
-//! generation, and the supervisor puts it in its place before anything else.
+//! Restoring a backup as the cluster database. The backup is first restored into a staging directory. The
+//! node daemon then starts a new generation, and the supervisor swaps the restored data in before doing
+//! anything else.
 
 use super::age::{Recipient, Secret};
 use super::away::Access;
@@ -22,46 +23,49 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Transactions that may still be written while a backup is restored beside them.
+/// Sequence number margin for transactions that the current database may still commit during the restore.
 const AHEAD: u64 = 1 << 20;
-/// Pause after a failure.
+/// Delay before retrying after a failure.
 const AGAIN: Duration = Duration::from_secs(3);
 
-/// Accounts of the cluster that was copied: its nodes' passwords are none here, and the nodes of this one make theirs.
+/// Removes the accounts of the original cluster. Their passwords are not valid in this cluster, whose nodes
+/// create their own accounts.
 const ACCOUNTS: &str = "DELETE FROM mysql.global_priv WHERE User LIKE 'elpis-%'; \
     DELETE FROM mysql.db WHERE User LIKE 'elpis-%'; \
     DELETE FROM mysql.tables_priv WHERE User LIKE 'elpis-%'; \
     DELETE FROM mysql.columns_priv WHERE User LIKE 'elpis-%'; \
     DELETE FROM mysql.procs_priv WHERE User LIKE 'elpis-%'; \
     FLUSH PRIVILEGES";
-/// What bears names and numbers of that cluster's processes. Those of this one begin with 1 again: a fence of before would
-/// lock them out, and a run of before with the same number would be taken for theirs. Whoever signed out since stays out.
+/// Removes state tied to the processes of the original cluster. Session numbers restart at 1 in this cluster,
+/// so an old fence row would lock the new processes out, and an old run with the same number would be
+/// mistaken for theirs. Console sessions are deleted so that users who have signed out since the backup stay
+/// signed out.
 const PROCESSES: &str = "DROP DATABASE IF EXISTS elpis_group; \
     DELETE FROM elpis.cluster_fence; \
     DELETE FROM elpis.tsession";
 
-/// What a node's database holds now.
+/// Summary of the current contents of a node's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Present {
     pub agents: u64,
     pub users: u64,
     pub events: u64,
-    /// Its last transaction.
+    /// Sequence number of the last transaction.
     seq: u64,
 }
 
 impl Present {
-    /// A new cluster has its first user and nothing else.
+    /// Returns whether the database is that of a new cluster, which has only its first user.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.agents == 0 && self.users <= 1
     }
 }
 
-/// Looks at what would be lost.
+/// Summarizes the data that a restore would replace.
 ///
 /// # Errors
-/// When the node's server does not answer.
+/// If the node's database server does not respond.
 pub async fn present(node: &Path) -> Result<Present, Error> {
     let mut rows = connect(Folder::of(node).socket()).await?;
     let number = |text: String| text.parse().unwrap_or(0);
@@ -73,34 +77,35 @@ pub async fn present(node: &Path) -> Result<Present, Error> {
     })
 }
 
-/// The public half of the operator's key; `None` = there is none yet.
+/// Returns the operator's public backup key, or `None` if none is set.
 ///
 /// # Errors
-/// When the node's server does not answer, or the setting is no key.
+/// If the node's database server does not respond, or the setting is not a valid key.
 pub async fn recipient(node: &Path) -> Result<Option<Recipient>, Error> {
     let mut rows = connect(Folder::of(node).socket()).await?;
     let text = one(&mut rows, "SELECT value FROM elpis.tconfig WHERE token='backup_key'").await?;
     let odd = || {
         Error::Other(format!(
-            "the setting backup_key is no public key: {text:?}; `elpis backup key` makes one"
+            "the backup_key setting is not a valid public key: {text:?}; run `elpis backup key` to \
+             create one"
         ))
     };
     if text.is_empty() { Ok(None) } else { Recipient::read(&text).map(Some).ok_or_else(odd) }
 }
 
-/// The name of the cluster's time zone; empty = none is set.
+/// Returns the name of the cluster's time zone, or an empty string if none is set.
 ///
 /// # Errors
-/// When the node's server does not respond.
+/// If the node's database server does not respond.
 pub async fn time_zone(node: &Path) -> Result<String, Error> {
     let mut rows = connect(Folder::of(node).socket()).await?;
     one(&mut rows, "SELECT value FROM elpis.tconfig WHERE token='timezone'").await
 }
 
-/// What opens the machine on which the cluster keeps its backups.
+/// Returns the settings and credentials for the cluster's remote backup destination.
 ///
 /// # Errors
-/// When the node's server does not answer.
+/// If the node's database server does not respond.
 pub async fn access(node: &Path) -> Result<Access, Error> {
     let mut rows = connect(Folder::of(node).socket()).await?;
     Ok(Access {
@@ -114,10 +119,10 @@ pub async fn access(node: &Path) -> Result<Access, Error> {
     })
 }
 
-/// The cluster's certificate authorities and proxy.
+/// Returns the cluster's certificate authorities and proxy settings.
 ///
 /// # Errors
-/// The node's database server does not respond.
+/// If the node's database server does not respond.
 pub async fn outbound(node: &Path) -> Result<OutboundSettings, Error> {
     let mut rows = connect(Folder::of(node).socket()).await?;
     Ok(OutboundSettings {
@@ -131,11 +136,11 @@ pub async fn outbound(node: &Path) -> Result<OutboundSettings, Error> {
     })
 }
 
-/// Restores a backup beside the node's database, compares it, adds what was written until the moment that is wanted, and
-/// leaves it ready to take the database's place.
+/// Restores a backup alongside the node's database, verifies it, replays binary logs up to `target`, and
+/// stages the result to replace the database.
 ///
 /// # Errors
-/// When it cannot be opened, or differs. Nothing is left then.
+/// If the backup cannot be decrypted or fails verification. Nothing is left behind in that case.
 pub async fn restore(
     entry: &Entry,
     secrets: &[Secret],
@@ -151,7 +156,8 @@ pub async fn restore(
     let paused = pause(&mut rows, &entry.manifest.uuid).await?;
     scratch.stop().await?;
     let data = scratch.data();
-    // Its transactions go on above both: no position means two things.
+    // Continue with a sequence number above those of both the backup and the current database, so that no
+    // position is ambiguous.
     let of_backup = last.map_or_else(|| position(&data), |last| Ok(last.to_string()))?;
     let least = now.seq + AHEAD;
     let position = if sequence(&of_backup) >= least { of_backup } else { format!("0-1-{least}") };
@@ -162,9 +168,9 @@ pub async fn restore(
     Ok(paused)
 }
 
-/// Makes a copy of one cluster's database one that another cluster can begin with.
+/// Prepares a database restored from one cluster for use by another.
 async fn make_new(rows: &mut MySqlConnection, id: &str) -> Result<(), Error> {
-    let failed = |error| Error::Sql("to make the restored database this cluster's", error);
+    let failed = |error| Error::Sql("preparing the restored database for this cluster", error);
     let user = quoted(&user_name()?)?;
     let texts = [
         ACCOUNTS.to_owned(),
@@ -181,16 +187,16 @@ async fn make_new(rows: &mut MySqlConnection, id: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether a restored database lies ready.
+/// Returns whether a restored database is staged.
 #[must_use]
 pub fn ready(node: &Path) -> bool {
     node.join(RESTORED).is_dir()
 }
 
-/// Removes a restored database that lies ready and was not wanted.
+/// Deletes a staged database that is no longer needed.
 ///
 /// # Errors
-/// When it stays.
+/// If the directory cannot be removed.
 pub fn put_down(node: &Path) -> Result<(), Error> {
     match std::fs::remove_dir_all(node.join(RESTORED)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -200,11 +206,12 @@ pub fn put_down(node: &Path) -> Result<(), Error> {
     }
 }
 
-/// Puts a restored database in the place of what was here, once the node agent has made a new generation for it. Until
-/// then no server runs: what is in the place of before must not be served under the new generation.
+/// Replaces the current database with the restored one, if the node daemon has started a new generation for
+/// it. No server may run until this is done, because the old data must not be served under the new
+/// generation.
 pub(crate) async fn take(folder: &Folder, events: &Events) {
     let (restored, left) = (folder.node().join(RESTORE), folder.node().join(RESTORED));
-    // Of an operator who went away before he ordered it.
+    // Remove a staged database whose restore the operator never confirmed.
     if left.is_dir() {
         let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(left)).await;
     }
@@ -217,9 +224,9 @@ pub(crate) async fn take(folder: &Folder, events: &Events) {
             Err(error) => Ok(Err(error)),
         };
         let text = match done {
-            Ok(Ok(())) => "the database is the one of the backup from now on".to_owned(),
-            Ok(Err(error)) => format!("the restored database cannot take its place: {error}; trying again"),
-            Err(error) => format!("the restored database cannot take its place: {error}; trying again"),
+            Ok(Ok(())) => "the database has been replaced with the restored backup".to_owned(),
+            Ok(Err(error)) => format!("cannot replace the database with the restored backup: {error}; retrying"),
+            Err(error) => format!("cannot replace the database with the restored backup: {error}; retrying"),
         };
         if said != text {
             events.say("database", &text);

@@ -1,5 +1,6 @@
-//! Between two backups: what was written since is cut out of this node's binary logs, in whole transactions, and laid beside
-//! the backup that it continues. Which transaction comes next is said by their ids, so any node can go on.
+//! Binary log archiving between backups. Complete transactions are extracted from this node's binary logs and
+//! stored as segments next to the backup that they continue. Segments are linked by GTID, so any node can
+//! continue the archive.
 
 use super::age::{Recipient, Seal};
 use super::binlog::{Events, Kind, MAGIC};
@@ -21,23 +22,24 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Longest wait for a copy that does not follow the primary at the moment.
+/// Maximum time to wait for a replica that is not currently replicating.
 const FOLLOWS: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(500);
 
-/// How far a backup is continued.
+/// The outcome of archiving binary logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Saved {
-    /// To the last transaction that was committed on this node.
+    /// The archive includes the last transaction committed on this node.
     All,
-    /// This node does not have yet what was saved last. That may be the primary: a replica commits what the primary commits a
-    /// moment later, when it knows that the replica has it.
+    /// This node does not have the last archived transaction yet. This can happen even on the primary, which
+    /// commits a transaction only after a replica has acknowledged it, and so possibly later than the
+    /// replica.
     Behind,
-    /// What comes next is in no log any more, and why.
+    /// The next transaction is no longer in any binary log. Contains the reason.
     Gap(String),
 }
 
-/// What a look into the logs has found.
+/// The result of searching the binary logs for the next segment.
 enum Found {
     Piece(Piece),
     Nothing,
@@ -45,20 +47,23 @@ enum Found {
     Gap(String),
 }
 
-/// Where to end.
+/// The point at which archiving stops.
 #[derive(Clone)]
 struct End {
-    /// Binary log and position up to which all is committed.
+    /// Binary log file that, together with `offset`, marks the position up to which all transactions are
+    /// committed.
     log: String,
     at: u64,
-    /// The last transaction that is wanted.
+    /// The last transaction to archive, if limited.
     last: Option<Gtid>,
 }
 
-/// Saves what was written after a backup and is not beside it yet, up to `last` or all. A gap is noted there.
+/// Archives the transactions after a backup that are not archived yet, up to `last` if given. Records any gap
+/// at the destination.
 ///
 /// # Errors
-/// When the node has no copy that is up to date, or the place does not take it. What was saved before stays.
+/// If the node has no up-to-date copy of the database, or the destination cannot be written to. Segments that
+/// were already archived are kept.
 pub async fn save(
     node: &Path,
     entry: &mut Entry,
@@ -66,7 +71,7 @@ pub async fn save(
     last: Option<Gtid>,
 ) -> Result<Saved, Error> {
     let begin = Instant::now();
-    // After a failover a copy follows again within seconds.
+    // After a failover, replication resumes within seconds.
     while let Err(error) = follows(node).await {
         if begin.elapsed() > FOLLOWS {
             return Err(error);
@@ -75,7 +80,7 @@ pub async fn save(
     }
     let folder = Folder::of(node);
     let own = folder.path("log-out");
-    let _lock = lock(&own.with_extension("lock"), "this node is saving binary logs already")?;
+    let _lock = lock(&own.with_extension("lock"), "this node is already archiving binary logs")?;
     let note = own.with_extension("note");
     if let Place::Away(away) = &entry.place {
         away.sweep(&note).await;
@@ -85,14 +90,14 @@ pub async fn save(
     }
     let end = committed(&folder, last).await?;
     let saved = loop {
-        let Some(after) = entry.chain.end() else { break Saved::Gap("the backup does not say".to_owned()) };
+        let Some(after) = entry.chain.end() else { break Saved::Gap("the backup does not record its last transaction".to_owned()) };
         has_room(&own)?;
         let (data, to, recipients, end) = (folder.data(), own.clone(), recipients.to_vec(), end.clone());
         let cut = tokio::task::spawn_blocking(move || cut(&data, after, &end, &to, &recipients));
         let cut =
-            timeout(LONG, cut).await.map_err(|_| Error::Silent(LONG.as_millis(), "reading its logs"))?;
+            timeout(LONG, cut).await.map_err(|_| Error::Silent(LONG.as_millis(), "reading binary logs"))?;
         let cut = cut.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        match cut.map_err(|e| Error::File("the binary logs of this node cannot be saved".to_owned(), e))? {
+        match cut.map_err(|e| Error::File("cannot archive this node's binary logs".to_owned(), e))? {
             Found::Piece(piece) => {
                 entry.place.add(&entry.id, &piece.name(), &own, &note).await?;
                 entry.chain.pieces.push(piece);
@@ -109,33 +114,35 @@ pub async fn save(
         entry.place.write(&entry.id, GAP, Some(body.to_string())).await?;
         entry.lost = true;
     }
-    // What was missing in between was in the logs yet.
+    // If the archive is now up to date, any gap has been filled from the binary logs.
     entry.chain.broken &= saved != Saved::All;
     Ok(saved)
 }
 
-/// What nobody has acknowledged yet is in the primary's log, and may be cut off: only what is committed counts.
+/// Returns the position of the last commit. The primary's binary log also contains unacknowledged
+/// transactions, which may still be truncated and must not be archived.
 async fn committed(folder: &Folder, last: Option<Gtid>) -> Result<End, Error> {
     let mut rows = connect(folder.socket()).await?;
-    let moment = within("MariaDB did not answer", stand_still(&mut rows)).await??;
-    let odd = || Error::Other(format!("the server names no position in its binary log: {moment:?}"));
+    let moment = within("MariaDB did not respond", stand_still(&mut rows)).await??;
+    let odd = || Error::Other(format!("the server reported an invalid binary log position: {moment:?}"));
     let (log, at) = moment.split_once(':').ok_or_else(odd)?;
     Ok(End { log: log.to_owned(), at: at.parse().map_err(|_| odd())?, last })
 }
 
-/// Cuts the first log's part that comes after a transaction into a file: a log by itself, compressed and sealed.
+/// Extracts the transactions following `after` from the first binary log that has any, and writes them to
+/// `to` as a self-contained, compressed and encrypted log.
 fn cut(data: &Path, after: Gtid, end: &End, to: &Path, recipients: &[Recipient]) -> std::io::Result<Found> {
     let index = fs::read_to_string(data.join("binlog.index"))?;
     let mut logs: Vec<&str> = index.lines().map(|line| line.trim_start_matches("./")).collect();
     match logs.iter().position(|log| *log == end.log) {
         Some(at) => logs.truncate(at + 1),
-        None => return Err(std::io::Error::other(format!("{} is not in its list", end.log))),
+        None => return Err(std::io::Error::other(format!("{} is not listed in binlog.index", end.log))),
     }
     let open = |log: &str| -> std::io::Result<Events<_>> {
         let most = if log == end.log { end.at } else { u64::MAX };
         Events::new(BufReader::with_capacity(PIECE, File::open(data.join(log))?).take(most))
     };
-    // The newest that begins no later.
+    // Find the newest log that starts at or before `after`.
     let mut begin = None;
     for (index, log) in logs.iter().enumerate().rev() {
         let before = before(&mut open(log)?)?;
@@ -145,7 +152,7 @@ fn cut(data: &Path, after: Gtid, end: &End, to: &Path, recipients: &[Recipient])
         }
     }
     let Some((index, before)) = begin else {
-        return Ok(Found::Gap(format!("the binary logs after {after} were thrown away")));
+        return Ok(Found::Gap(format!("the binary logs after {after} have been purged")));
     };
     let mut seen = before.unwrap_or_default();
     for log in &logs[index..] {
@@ -157,7 +164,7 @@ fn cut(data: &Path, after: Gtid, end: &End, to: &Path, recipients: &[Recipient])
     Ok(if seen.seq < after.seq { Found::Behind } else { joins(seen, after).unwrap_or(Found::Nothing) })
 }
 
-/// The last transaction before a log.
+/// Returns the last transaction before the start of a log.
 fn before(events: &mut Events<impl Read>) -> std::io::Result<Option<Gtid>> {
     while let Some(event) = events.next()? {
         match event.kind {
@@ -166,21 +173,22 @@ fn before(events: &mut Events<impl Read>) -> std::io::Result<Option<Gtid>> {
             _ => break,
         }
     }
-    Err(std::io::Error::new(ErrorKind::InvalidData, "a binary log has no list of transactions"))
+    Err(std::io::Error::new(ErrorKind::InvalidData, "a binary log has no GTID list"))
 }
 
-/// Whether what was saved last is what this server had before the next one.
+/// Returns a gap unless `seen`, which precedes the next transaction on this server, is the last archived
+/// transaction `after`.
 fn joins(seen: Gtid, after: Gtid) -> Option<Found> {
     match seen == after {
         true => None,
         false if seen.seq == after.seq => {
-            Some(Found::Gap(format!("{after} was saved, and the database has {seen} in its place")))
+            Some(Found::Gap(format!("the archive ends at {after}, but the database has {seen} at that position")))
         }
-        false => Some(Found::Gap(format!("{after} was saved, and the binary logs do not have it"))),
+        false => Some(Found::Gap(format!("the archive ends at {after}, but that transaction is not in the binary logs"))),
     }
 }
 
-/// Of one log. `seen`: the last transaction that was passed.
+/// Extracts a segment from one log. `seen` tracks the last transaction read.
 fn piece(
     mut events: Events<impl Read>,
     after: Gtid,
@@ -242,7 +250,7 @@ mod tests {
     use super::*;
     use flate2::read::GzDecoder;
 
-    /// Servers and numbers of transactions.
+    /// Transactions as (server ID, sequence number).
     type Ids<'a> = &'a [(u32, u64)];
 
     struct Server {
@@ -252,7 +260,7 @@ mod tests {
     }
 
     impl Server {
-        /// Logs that begin after the first transactions and hold the others.
+        /// Creates one log per entry, given as (preceding transactions, contained transactions).
         fn with(logs: &[(Ids<'_>, Ids<'_>)]) -> Server {
             let folder = tempfile::tempdir().unwrap();
             let mut held = Vec::new();
@@ -299,7 +307,7 @@ mod tests {
             (&[(1, 3), (2, 5)], &[]),
             (&[(1, 3), (2, 5)], &[(2, 6)]),
         ]);
-        // (saved last, last one wanted) -> numbers in the piece
+        // (last archived, last to archive) -> sequence numbers in the segment
         for (after, last, expected) in [
             ((0, 0), None, &[1, 2][..]),
             ((1, 1), None, &[2]),
@@ -313,7 +321,7 @@ mod tests {
             assert_eq!(seen, expected, "{after:?}");
             assert_eq!(matches!(found, Found::Nothing), expected.is_empty(), "{after:?}");
         }
-        // A commit that nobody has acknowledged yet: its bytes are there, and do not count.
+        // An unacknowledged commit is already in the file, but must not be archived.
         let one = transaction(60, 2, 6, "rows").len() as u64;
         assert!(matches!(server.cut((2, 5), None, one), (Found::Nothing, _)));
     }
@@ -322,14 +330,14 @@ mod tests {
     fn a_gap_is_found_and_so_is_another_history() {
         let server = Server::with(&[(&[(1, 10)], &[(1, 11), (3, 12)]), (&[(1, 11), (3, 12)], &[(3, 13)])]);
         for (after, why) in [
-            ((1, 9), "were thrown away"),
-            ((2, 10), "has 0-1-10 in its place"),
-            ((1, 12), "has 0-3-12 in its place"),
-            ((1, 13), "has 0-3-13 in its place"),
+            ((1, 9), "have been purged"),
+            ((2, 10), "has 0-1-10 at that position"),
+            ((1, 12), "has 0-3-12 at that position"),
+            ((1, 13), "has 0-3-13 at that position"),
         ] {
             match server.cut(after, None, 0).0 {
                 Found::Gap(text) => assert!(text.contains(why), "{after:?}: {text}"),
-                _ => panic!("{after:?} is a gap"),
+                _ => panic!("expected a gap after {after:?}"),
             }
         }
         assert!(matches!(server.cut((3, 14), None, 0).0, Found::Behind));

@@ -1,5 +1,5 @@
-//! A backup is worth what a server makes of it: it is unpacked into a folder of its own and started there, without a
-//! network and without accounts, and its rows are compared with what the manifest says.
+//! Backup verification. The backup is unpacked into a temporary directory, a scratch server is started on it
+//! without networking or authentication, and the row counts and checksums are compared with the manifest.
 
 use super::age::{Open, Secret};
 use super::entry::{DATA, Entry};
@@ -25,18 +25,19 @@ use tokio::process::Child;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Longest preparation, and longest start of the server.
+/// Timeout for `mariadb-backup --prepare`.
 const PREPARES: Duration = Duration::from_secs(2 * 3600);
 const STARTS: Duration = Duration::from_secs(600);
 const LOOK: Duration = Duration::from_millis(100);
-/// Beside the copy itself: its redo log and what the server makes when it starts.
+/// Disk space in bytes needed in addition to the data, for the redo log and the files that the server creates
+/// at startup.
 const SPARE: u64 = 256 << 20;
-/// Longest path of a socket.
+/// Maximum length of a Unix socket path in bytes.
 const LONGEST: usize = 107;
 
-/// A copy that follows no source, but applies what is laid beside it ([`replay`](super::replay)). Statements about accounts are
-/// passed over: a server without accounts refuses them (1290), and restoring makes them anew. Until it ends in order nothing
-/// has to survive.
+/// Server options for applying relay logs without a source (see [`replay`](super::replay)). Account
+/// statements are skipped: a server without grant tables rejects them (error 1290), and a restore recreates
+/// the accounts anyway. Durability is not needed until the clean shutdown.
 const APPLIES: [&str; 5] = [
     "--server-id=1",
     "--replicate-same-server-id",
@@ -45,7 +46,7 @@ const APPLIES: [&str; 5] = [
     "--innodb-flush-log-at-trx-commit=0",
 ];
 
-/// A restored copy with its server; nothing of it stays.
+/// A restored backup and the temporary server running on it. Both are removed on drop.
 pub(super) struct Scratch {
     folder: PathBuf,
     server: Option<Child>,
@@ -61,11 +62,11 @@ impl Drop for Scratch {
     }
 }
 
-/// Restores the backup beside the node's database and compares its rows with those that were copied. The mark of the
-/// backup says how that went.
+/// Restores the backup alongside the node's database and compares its row counts and checksums with the
+/// manifest. Records the result with the backup.
 ///
 /// # Errors
-/// When it cannot be opened, does not start, or differs.
+/// If the backup cannot be decrypted, the server does not start on it, or the data differs.
 pub async fn verify(entry: &mut Entry, secrets: &[Secret], node: &Path) -> Result<(), Error> {
     match Scratch::of(entry, secrets, node).await {
         Ok(_) => {
@@ -81,9 +82,9 @@ pub async fn verify(entry: &mut Entry, secrets: &[Secret], node: &Path) -> Resul
     }
 }
 
-/// Whose fault it is.
+/// A restore or verification error, classified by cause.
 pub(super) enum Bad {
-    /// This machine's: it says nothing about the backup.
+    /// A problem on this machine, which says nothing about the backup's integrity.
     Here(Error),
     Backup(Error),
 }
@@ -107,29 +108,30 @@ impl Entry {
         format!("{}/{}/{name}", self.place.shown().trim_end_matches('/'), self.id)
     }
 
-    /// Why a file of it is not opened, and whose fault that is.
+    /// Classifies an error that occurred while reading one of the backup's files.
     pub(super) fn broken(&self, name: &str, error: std::io::Error) -> Bad {
         let name = self.path(name);
         match error.kind() {
             ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
                 Bad::Here(Error::Other(format!(
-                    "no key here opens the backup {}: it is another cluster's; name the file with the recovery key with --key",
+                    "no available key can decrypt backup {}, which belongs to another cluster; specify \
+                     the recovery key file with --key",
                     self.id
                 )))
             }
-            // The medium may be gone for now: what was verified is not worse for that.
-            ErrorKind::NetworkDown => Bad::Here(Error::File(format!("{name} cannot be read"), error)),
+            // The storage may be temporarily unavailable, which does not invalidate an earlier verification.
+            ErrorKind::NetworkDown => Bad::Here(Error::File(format!("cannot read {name}"), error)),
             _ if error.raw_os_error().is_some() => Bad::Here(Error::File(
-                format!("{name} cannot be read; is its disk or network drive there?"),
+                format!("cannot read {name} (check that its disk or network drive is mounted)"),
                 error,
             )),
-            _ => Bad::Backup(Error::File(format!("the backup {} is damaged: {name}", self.id), error)),
+            _ => Bad::Backup(Error::File(format!("backup {} is damaged: {name}", self.id), error)),
         }
     }
 }
 
 impl Scratch {
-    /// Restores a backup; its server runs, and its rows are those that were copied.
+    /// Restores a backup, starts a scratch server on it and checks its data against the manifest.
     pub(super) async fn of(entry: &Entry, secrets: &[Secret], node: &Path) -> Result<Scratch, Bad> {
         same_server(&entry.manifest.server).await?;
         let mut scratch = Scratch::make(node, entry.manifest.copied)?;
@@ -137,22 +139,22 @@ impl Scratch {
         let mut prepare = modest("mariadb-backup")?;
         let target = format!("--target-dir={}", scratch.data().display());
         prepare.args(["--no-defaults", "--prepare"]).arg(target).args(as_user());
-        let prepared = timeout(PREPARES, finished("the preparation of the copy", &mut prepare)).await;
+        let prepared = timeout(PREPARES, finished("mariadb-backup --prepare", &mut prepare)).await;
         prepared
-            .map_err(|_| Error::Silent(PREPARES.as_millis(), "preparing the copy"))?
+            .map_err(|_| Error::Silent(PREPARES.as_millis(), "preparing the backup"))?
             .map_err(Bad::Backup)?;
         let moment = copy::moment(&scratch.data()).map_err(Bad::Backup)?;
         if moment != entry.manifest.log {
-            let text = format!("its data is of {moment}, its manifest of {}", entry.manifest.log);
+            let text = format!("the backup's data is at binary log position {moment}, but its manifest specifies {}", entry.manifest.log);
             return Err(Bad::Backup(Error::Other(text)));
         }
         let mut rows = scratch.start().await?;
         let begun = rows.execute("START TRANSACTION").await;
-        begun.map_err(|error| Error::Sql("a look at its rows", error))?;
+        begun.map_err(|error| Error::Sql("starting a transaction", error))?;
         let found = sums(&mut rows).await.map_err(Bad::Backup)?;
         let differ = differ(&entry.manifest.tables, &found);
         if !differ.is_empty() {
-            let text = format!("the backup {} is no good: restored, {}", entry.id, differ.join(", "));
+            let text = format!("backup {} failed verification: {}", entry.id, differ.join(", "));
             return Err(Bad::Backup(Error::Other(text)));
         }
         Ok(scratch)
@@ -160,14 +162,14 @@ impl Scratch {
 
     fn make(node: &Path, copied: u64) -> Result<Scratch, Error> {
         let place = Folder::of(node).path("");
-        make_own(&place).map_err(|e| Error::File(format!("cannot make {}", place.display()), e))?;
+        make_own(&place).map_err(|e| Error::File(format!("cannot create {}", place.display()), e))?;
         let folder = place.join("scratch");
         if folder.join("s").as_os_str().len() > LONGEST {
-            return Err(Error::Other(format!("the path of {} is too long for a socket", folder.display())));
+            return Err(Error::Other(format!("the path {} is too long for a Unix socket", folder.display())));
         }
         let failed = |e| Error::File(format!("cannot use {}", folder.display()), e);
-        let lock = lock(&place.join("scratch.lock"), "another backup is being verified or restored here")?;
-        // Of one that was killed.
+        let lock = lock(&place.join("scratch.lock"), "another backup is being verified or restored on this node")?;
+        // Stop a scratch server left behind by a killed process.
         let pid = fs::read_to_string(folder.join("pid")).ok().and_then(|pid| pid.trim().parse().ok());
         if let Some(pid) = pid {
             let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -182,8 +184,9 @@ impl Scratch {
         let (free, total) = disk::measure(&place).unwrap_or((u64::MAX, 0));
         if Room::Critical.next(free.saturating_sub(needed), total) >= Room::Critical {
             return Err(Error::Other(format!(
-                "a restored copy needs {} MiB beside the database, and {} MiB are free on its disk, of which the cluster \
-                 needs some: make room, or run it on another node",
+                "restoring the backup needs {} MiB on the database disk, which has {} MiB free and \
+                 must keep some for the cluster; free up disk space, or run the command on another \
+                 node",
                 needed >> 20,
                 free >> 20
             )));
@@ -198,7 +201,7 @@ impl Scratch {
         self.folder.join("data")
     }
 
-    /// What it has to apply.
+    /// Returns the directory for the relay logs to replay.
     pub(super) fn relay(&self) -> PathBuf {
         self.folder.join("relay")
     }
@@ -209,7 +212,7 @@ impl Scratch {
         log.map_err(|e| Error::File(format!("cannot open {}", path.display()), e))
     }
 
-    /// The last lines of what its programs said.
+    /// Returns the last lines logged by the child processes.
     fn said(&self) -> String {
         let text = fs::read(self.folder.join("log")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).into_owned();
@@ -217,7 +220,7 @@ impl Scratch {
         tail.into_iter().rev().collect::<Vec<_>>().join(" | ")
     }
 
-    /// Opens and unpacks the data into the folder.
+    /// Decrypts and unpacks the backup into the data directory.
     async fn unpack(&self, entry: &Entry, secrets: &[Secret]) -> Result<(), Bad> {
         let mut child = modest("mbstream")?
             .args(["-x", "-C"])
@@ -228,11 +231,12 @@ impl Scratch {
             .kill_on_drop(true)
             .spawn()
             .map_err(|e| Error::File("cannot start mbstream".to_owned(), e))?;
-        let mut to = child.stdin.take().ok_or_else(|| Error::Other("mbstream has no input".to_owned()))?;
+        let mut to = child.stdin.take().ok_or_else(|| Error::Other("cannot open the input of mbstream".to_owned()))?;
         let (send, mut pieces) = mpsc::channel::<std::io::Result<Vec<u8>>>(WAITING);
         let (data, secrets) = (entry.data(), secrets.to_vec());
         let name = entry.path(DATA);
-        // Not one of the runtime's threads: it would wait for a network drive that never answers again.
+        // Use a dedicated thread, because the runtime would wait forever for one of its own threads that
+        // hangs on a network drive.
         std::thread::spawn(move || {
             let open = || {
                 let file = std::io::BufReader::with_capacity(PIECE, data.open()?);
@@ -257,16 +261,16 @@ impl Scratch {
         loop {
             let silence = entry.place.silence();
             let late =
-                |_| Error::Other(format!("{name} gave nothing for {} s: it was given up", silence.as_secs()));
+                |_| Error::Other(format!("no data received from {name} for {} s; giving up", silence.as_secs()));
             let piece = timeout(silence, pieces.recv()).await.map_err(late)?;
-            let piece = piece.unwrap_or_else(|| Err(std::io::Error::other("the reading thread ended")));
+            let piece = piece.unwrap_or_else(|| Err(std::io::Error::other("the reader thread exited unexpectedly")));
             let piece = piece.map_err(|error| entry.broken(DATA, error))?;
             if piece.is_empty() {
                 break;
             }
-            let written = within("mbstream took nothing", to.write_all(&piece)).await?;
+            let written = within("mbstream did not accept data", to.write_all(&piece)).await?;
             if let Err(error) = written {
-                let text = format!("the copy cannot be unpacked: {}", self.said());
+                let text = format!("cannot unpack the backup: {}", self.said());
                 return Err(Bad::Here(Error::File(text, error)));
             }
         }
@@ -274,12 +278,12 @@ impl Scratch {
         let ended = timeout(LONG, child.wait()).await;
         match ended {
             Ok(Ok(status)) if status.success() => Ok(()),
-            _ => Err(Bad::Here(Error::Other(format!("the copy cannot be unpacked: {}", self.said())))),
+            _ => Err(Bad::Here(Error::Other(format!("cannot unpack the backup: {}", self.said())))),
         }
     }
 
-    /// Starts its server. It asks nobody for a password: its accounts are those of the cluster that was copied, and only
-    /// this user gets to its socket.
+    /// Starts the scratch server. Authentication is disabled because the accounts belong to the original
+    /// cluster. Only the current user can access the socket.
     async fn start(&mut self) -> Result<MySqlConnection, Bad> {
         let named = |name: &str, path: &str| format!("--{name}={}", self.folder.join(path).display());
         let log = self.log()?;
@@ -296,7 +300,8 @@ impl Scratch {
             ])
             .args(APPLIES)
             .args(["--skip-networking", "--skip-grant-tables", "--skip-log-bin", "--skip-slave-start"])
-            // A copy of a follower may hold commits that waited for an earlier one: no log has them, and nobody has seen them.
+            // A backup of a replica may contain prepared transactions that were waiting for an earlier
+            // commit. They are in no binary log and were never visible.
             .arg("--tc-heuristic-recover=ROLLBACK")
             .args(["--innodb-buffer-pool-size=128M", "--performance-schema=OFF", "--max-connections=10"])
             .args(as_user())
@@ -314,36 +319,37 @@ impl Scratch {
                 return Ok(conn);
             }
             if server.try_wait().is_ok_and(|ended| ended.is_some()) || begin.elapsed() > STARTS {
-                let text = format!("no server starts with it: {}", self.said());
+                let text = format!("MariaDB failed to start on the restored backup: {}", self.said());
                 return Err(Bad::Backup(Error::Other(text)));
             }
             sleep(LOOK).await;
         }
     }
 
-    /// A connection to its server.
+    /// Connects to the scratch server.
     pub(super) async fn rows(&self) -> Result<MySqlConnection, Error> {
         connect(self.folder.join("s")).await
     }
 
-    /// Ends its server in order.
+    /// Shuts the scratch server down cleanly.
     pub(super) async fn stop(&mut self) -> Result<(), Error> {
         let Some(mut server) = self.server.take() else { return Ok(()) };
         let asked = self.rows().await?.execute("SHUTDOWN").await;
-        asked.map_err(|error| Error::Sql("its end", error))?;
+        asked.map_err(|error| Error::Sql("shutting down", error))?;
         let ended = timeout(LONG, server.wait()).await;
         match ended {
             Ok(Ok(status)) if status.success() => Ok(()),
-            _ => Err(Error::Other(format!("the restored server does not end in order: {}", self.said()))),
+            _ => Err(Error::Other(format!("the restored server did not shut down cleanly: {}", self.said()))),
         }
     }
 }
 
-/// Files of one version of MariaDB are not those of another.
+/// Checks that the installed MariaDB is from the same release series as the backup, because data files are
+/// not compatible between series.
 async fn same_server(held: &str) -> Result<(), Error> {
     let said =
         tokio::process::Command::new(program("mariadbd")?).arg("--version").kill_on_drop(true).output();
-    let said = within("mariadbd did not tell its version", said).await?;
+    let said = within("mariadbd did not report its version", said).await?;
     let said = said.map_err(|e| Error::File("cannot start mariadbd".to_owned(), e))?;
     let said = String::from_utf8_lossy(&said.stdout).into_owned();
     let here = said.split_once("Ver ").map_or("", |(_, version)| version);
@@ -352,7 +358,8 @@ async fn same_server(held: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Other(format!(
-        "the backup is of MariaDB {}, here is {}: restore it with the version of Elpis that made it, then update",
+        "the backup is from MariaDB {}, but MariaDB {} is installed; restore it with the version of \
+         Elpis that created it, then update",
         series(held),
         series(here)
     )))

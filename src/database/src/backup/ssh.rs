@@ -1,5 +1,5 @@
-//! A folder of an SFTP server. OpenSSH's own client connects, so each kind of key works that it knows; `russh-sftp` speaks
-//! with the server through it.
+//! Backup storage on an SFTP server. The OpenSSH client makes the connection, so all key types that it
+//! supports work. `russh-sftp` speaks the SFTP protocol over its standard input and output.
 
 use super::away::{ANSWER, Access, No, PAUSES, SHORT, SILENCE, later, never, patiently};
 use super::place::is_id;
@@ -24,12 +24,12 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::{sleep, timeout};
 
 const PIECE: usize = 256 * 1024;
-/// A disk with less is full.
+/// Free space in bytes below which the server's disk is considered full.
 const ROOM: u64 = 16 << 20;
-/// Largest file beside the data that is read.
+/// Maximum number of bytes read from a metadata file.
 const LARGEST: u64 = 4 << 20;
 
-/// A folder on an SFTP server.
+/// A backup directory on an SFTP server.
 pub struct Ssh {
     user: String,
     host: String,
@@ -37,7 +37,7 @@ pub struct Ssh {
     folder: String,
     key: String,
     host_key: String,
-    /// Used by one request after the other, and by the next ones.
+    /// The cached connection, reused by consecutive requests.
     line: Mutex<Option<Arc<Line>>>,
 }
 
@@ -47,14 +47,15 @@ impl std::fmt::Debug for Ssh {
     }
 }
 
-/// A connection.
+/// An SFTP connection.
 struct Line {
     sftp: SftpSession,
-    /// Ends with it.
+    /// The `ssh` process, killed on drop.
     _ssh: Child,
 }
 
-/// A file that only the processes of this user can read, and that no disk holds: ssh wants a name of one.
+/// Creates an in-memory file that only this user can read, and returns it with its path. `ssh` requires a
+/// path, and keys must not be written to disk.
 fn in_memory(text: &str) -> Result<(File, String), No> {
     let made = || -> std::io::Result<File> {
         let mut file = File::from(memfd_create(c"elpis", MFdFlags::MFD_CLOEXEC)?);
@@ -62,15 +63,15 @@ fn in_memory(text: &str) -> Result<(File, String), No> {
         file.write_all(text.as_bytes())?;
         Ok(file)
     };
-    let file = made().map_err(|e| never(format!("the key cannot be given to ssh: {e}")))?;
+    let file = made().map_err(|e| never(format!("cannot pass the key to ssh: {e}")))?;
     let name = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
     Ok((file, name))
 }
 
 impl Ssh {
-    /// `address`: `USER@HOST:PORT/FOLDER`.
+    /// Creates a client for `address`, which has the form `USER@HOST:PORT/FOLDER`.
     pub(super) fn new(address: &str, access: &Access) -> Result<Ssh, Error> {
-        let odd = || Error::Other(format!("sftp://{address} is no address such as sftp://USER@HOST/FOLDER"));
+        let odd = || Error::Other(format!("sftp://{address} is not a valid URL; expected sftp://USER@HOST/FOLDER"));
         let (server, folder) = address.split_once('/').ok_or_else(odd)?;
         let (user, server) = server.split_once('@').ok_or_else(odd)?;
         let (host, port) = match server.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
@@ -78,21 +79,21 @@ impl Ssh {
             None => (server, 22),
         };
         let host = host.trim_matches(['[', ']']);
-        // What begins with a hyphen would be an option of ssh.
+        // `ssh` would interpret a value that starts with a hyphen as an option.
         if user.is_empty() || host.is_empty() || user.starts_with('-') || host.starts_with('-') {
             return Err(odd());
         }
         if access.sftp_key.is_empty() || access.sftp_host_key.is_empty() {
             return Err(Error::Other(format!(
-                "sftp://{address} needs a key, and the server's own to know it by: name them with --sftp-key-file and \
-                 --sftp-host-key, for the cluster's own backups in `elpis settings set`; `ssh-keyscan {host}` shows the \
-                 server's"
+                "sftp://{address} requires a private key and the server's host key: specify \
+                 --sftp-key-file and --sftp-host-key, or set them with `elpis settings set` for \
+                 scheduled backups; `ssh-keyscan {host}` prints the host key"
             )));
         }
         let is_key = |word: &&str| ["ssh-", "ecdsa-", "sk-"].iter().any(|begin| word.starts_with(begin));
         let words = access.sftp_host_key.split_whitespace().skip_while(|word| !is_key(word));
         let host_key = words.take(2).collect::<Vec<_>>().join(" ");
-        // `~/` begins where the user's sessions begin.
+        // `~/` is relative to the user's login directory.
         let folder = folder.strip_prefix("~/").map_or_else(|| format!("/{folder}"), str::to_owned);
         Ok(Ssh {
             user: user.to_owned(),
@@ -117,14 +118,14 @@ impl Ssh {
     }
 
     fn failed(&self, doing: &str, no: &No) -> Error {
-        Error::Other(format!("{} cannot be {doing}: {}", self.shown(), no.text))
+        Error::Other(format!("cannot {doing} {}: {}", self.shown(), no.text))
     }
 
     async fn connect(&self) -> Result<Line, No> {
         let (_key, key) = in_memory(&format!("{}\n", self.key.trim_end()))?;
         let (_known, known) = in_memory(&format!("* {}\n", self.host_key))?;
         let ssh = program("ssh")
-            .map_err(|_| never("this machine has no ssh; install it (Debian: openssh-client)".to_owned()))?;
+            .map_err(|_| never("ssh is not installed on this machine; install it (Debian: openssh-client)".to_owned()))?;
         let mut command = tokio::process::Command::new(ssh);
         command.args(["-F", "none", "-T", "-p", &self.port.to_string(), "-l", &self.user]);
         for option in [
@@ -144,16 +145,16 @@ impl Ssh {
         }
         command.args(["-s", "--", &self.host, "sftp"]).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut ssh = command.spawn().map_err(|e| never(format!("ssh cannot be started: {e}")))?;
+        let mut ssh = command.spawn().map_err(|e| never(format!("cannot start ssh: {e}")))?;
         let (Some(from), Some(to), Some(mut said)) = (ssh.stdout.take(), ssh.stdin.take(), ssh.stderr.take())
         else {
-            return Err(never("ssh has no output".to_owned()));
+            return Err(never("cannot capture the output of ssh".to_owned()));
         };
         let config = Config { request_timeout_secs: SILENCE.as_secs(), ..Config::default() };
         let begun = timeout(ANSWER, SftpSession::new_with_config(tokio::io::join(from, to), config)).await;
         match begun {
             Ok(Ok(sftp)) => {
-                // Whatever it says later must not fill its pipe.
+                // Drain stderr so that later output cannot fill the pipe.
                 tokio::spawn(async move { tokio::io::copy(&mut said, &mut tokio::io::sink()).await });
                 Ok(Line { sftp, _ssh: ssh })
             }
@@ -166,7 +167,7 @@ impl Ssh {
         }
     }
 
-    /// The connection, or a new one.
+    /// Returns the cached connection, connecting first if necessary.
     async fn line(&self) -> Result<Arc<Line>, No> {
         let mut held = self.line.lock().await;
         if let Some(line) = &*held {
@@ -177,7 +178,7 @@ impl Ssh {
         Ok(line)
     }
 
-    /// Works until it is done, or all pauses are over.
+    /// Runs `work`, reconnecting and retrying up to `retries` times after transient failures.
     async fn asked<T>(
         &self,
         pauses: usize,
@@ -193,7 +194,7 @@ impl Ssh {
         .await
     }
 
-    /// Names and sizes of the files of backups whose names begin so.
+    /// Lists the names and sizes of the files of all backups whose IDs start with `prefix`.
     pub(super) async fn list(&self, begin: &str) -> Result<Vec<(String, u64)>, Error> {
         let begin = begin.trim_end_matches('/');
         let found =
@@ -210,7 +211,7 @@ impl Ssh {
                             (format!("{id}/{}", one.file_name()), one.metadata().size.unwrap_or(0))
                         })),
                         Err(no) if no.again => return Err(no),
-                        // It cannot be opened: damaged, or somebody else's.
+                        // A directory that cannot be opened is damaged or belongs to another user.
                         Err(_) => files.push((format!("{id}/"), 0)),
                     }
                 }
@@ -219,7 +220,7 @@ impl Ssh {
         found.await.map_err(|no| self.failed("read", &no))
     }
 
-    /// A small file.
+    /// Reads a small file.
     pub(super) async fn get(&self, name: &str) -> Result<String, Error> {
         let read = self.asked(SHORT, async |sftp| {
             let (mut text, file) = (Vec::new(), sftp.open(self.path(name)).await.map_err(|e| said(&e))?);
@@ -237,7 +238,7 @@ impl Ssh {
                 file.write_all(&body).await?;
                 file.sync_all().await?;
                 file.close().await?;
-                // This protocol renames onto nothing that is there.
+                // An SFTP rename fails if the target exists.
                 let _ = sftp.remove_file(path.as_str()).await;
                 sftp.rename(part.as_str(), path.as_str()).await
             };
@@ -246,10 +247,10 @@ impl Ssh {
                 Err(error) => Err(self.why(sftp, &error).await),
             }
         });
-        put.await.map_err(|no| self.failed("written to", &no))
+        put.await.map_err(|no| self.failed("write to", &no))
     }
 
-    /// One that is gone already is no error. Its folder goes with the last one.
+    /// Deletes a file, and its directory if that is then empty. A missing file is not an error.
     pub(super) async fn delete(&self, name: &str) -> Result<(), Error> {
         let gone = self.asked(SHORT, async |sftp| {
             match sftp.remove_file(self.path(name)).await {
@@ -261,18 +262,18 @@ impl Ssh {
             }
             Ok(())
         });
-        gone.await.map_err(|no| self.failed("changed", &no))
+        gone.await.map_err(|no| self.failed("delete from", &no))
     }
 
-    /// Brings a file there, and goes on where the connection broke off.
+    /// Uploads a file, resuming after connection failures.
     pub(super) async fn put_file(&self, name: &str, file: &Path, note: &Path) -> Result<(), Error> {
-        let odd = |e: std::io::Error| never(format!("{} cannot be used: {e}", file.display()));
-        std::fs::write(note, format!("{name}\n")).map_err(|e| self.failed("written to", &odd(e)))?;
+        let odd = |e: std::io::Error| never(format!("cannot access {}: {e}", file.display()));
+        std::fs::write(note, format!("{name}\n")).map_err(|e| self.failed("write to", &odd(e)))?;
         let (path, mut pauses, mut reached) = (self.path(name), PAUSES.iter(), 0);
         loop {
             let sent = self.asked(0, async |sftp| {
                 if let Some((folder, _)) = name.split_once('/') {
-                    // It may be there already.
+                    // The directory may already exist.
                     let _ = sftp.create_dir(self.path(folder)).await;
                 }
                 let flags = OpenFlags::CREATE | OpenFlags::WRITE;
@@ -299,7 +300,8 @@ impl Ssh {
                 };
                 match write.await {
                     Ok(()) => Ok(None),
-                    // How far it came, if the server still says so: then this was no loss of the connection.
+                    // Report the offset at which this attempt started, so that progress resets the retries.
+                    // Diagnosing the error works only if the connection is still up.
                     Err(error) => Ok(Some((at, self.why(sftp, &error.into()).await))),
                 }
             });
@@ -316,18 +318,19 @@ impl Ssh {
             };
             match pauses.next().filter(|_| no.again) {
                 Some(pause) => sleep(*pause).await,
-                None => return Err(self.failed("written to", &no)),
+                None => return Err(self.failed("write to", &no)),
             }
         }
     }
 
-    /// Whose data was on its way when this machine or program stopped.
+    /// Returns the ID of the backup whose upload was interrupted by a crash or restart, or an empty string if
+    /// there was none.
     pub(super) fn sweep(note: &Path) -> String {
         let note = std::fs::read_to_string(note).unwrap_or_default();
         note.split('/').next().unwrap_or_default().to_owned()
     }
 
-    /// Reads a file to its end, and goes on where the connection broke off.
+    /// Streams a file to `to`, resuming after connection failures.
     pub(super) async fn read(&self, name: &str, size: u64, to: mpsc::Sender<std::io::Result<Bytes>>) {
         let (path, mut at, mut pauses) = (self.path(name), 0, PAUSES.iter());
         while at < size {
@@ -342,7 +345,7 @@ impl Ssh {
                             let mut piece = vec![0; PIECE];
                             let count = from.read(&mut piece).await?;
                             if count == 0 {
-                                return Err(Refusal::IO("it ended too early".to_owned()));
+                                return Err(Refusal::IO("the download ended prematurely".to_owned()));
                             }
                             piece.truncate(count);
                             at += count as u64;
@@ -373,44 +376,45 @@ impl Ssh {
         }
     }
 
-    /// Why it was not written: a server has one word for all that goes wrong on its disk.
+    /// Determines why a write failed. SFTP has a single status code for all disk errors, so this checks the
+    /// free space.
     async fn why(&self, sftp: &SftpSession, error: &Refusal) -> No {
         if let Ok(Some(disk)) = sftp.fs_info(self.folder.as_str()).await
             && disk.blocks_avail.saturating_mul(disk.fragment_size) < ROOM
         {
-            return never("the server's disk is full: make room there".to_owned());
+            return never("the server's disk is full; free up space".to_owned());
         }
         said(error)
     }
 }
 
-/// PURE: a refusal of the server's in words that say what to do.
+/// Converts an SFTP error into an actionable message and decides whether to retry. Does no I/O.
 fn said(error: &Refusal) -> No {
     match error {
         Refusal::Status(status) => match status.status_code {
             StatusCode::NoSuchFile => {
-                never("there is no such folder or file; make the folder first".to_owned())
+                never("no such file or directory; create the directory first".to_owned())
             }
-            StatusCode::PermissionDenied => never("its user may not do that there".to_owned()),
-            _ => never(format!("the server says {}", status.error_message)),
+            StatusCode::PermissionDenied => never("permission denied for this user".to_owned()),
+            _ => never(format!("the server reported an error: {}", status.error_message)),
         },
-        error => later(format!("the connection ended: {error}")),
+        error => later(format!("the connection was closed: {error}")),
     }
 }
 
-/// PURE: what ssh said when it did not connect.
+/// Classifies the error output of an `ssh` process that failed to connect. Does no I/O.
 fn judged(text: &str) -> No {
     let last =
-        text.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("the server does not answer").trim();
+        text.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("the server did not respond").trim();
     let last: String = last.chars().take(200).collect();
     if text.contains("Host key verification failed") || text.contains("HOST IDENTIFICATION HAS CHANGED") {
-        return never("the server has another key than the one named: it may be another server".to_owned());
+        return never("the server's host key does not match the configured one; this may be a different server".to_owned());
     }
     if text.contains("Permission denied")
         || text.contains("invalid format")
         || text.contains("error in libcrypto")
     {
-        return never(format!("the server refuses the key, or it is none ({last})"));
+        return never(format!("the server rejected the private key, or the key is invalid ({last})"));
     }
     later(last)
 }
@@ -437,16 +441,16 @@ mod tests {
         };
         let other = Sshd::new_key();
         for (access, why) in [
-            (Access { sftp_key: other.0, ..access.clone() }, "refuses the key"),
-            (Access { sftp_key: "no key".to_owned(), ..access.clone() }, "refuses the key, or it is none"),
-            (Access { sftp_host_key: other.1, ..access.clone() }, "has another key than the one named"),
+            (Access { sftp_key: other.0, ..access.clone() }, "rejected the private key"),
+            (Access { sftp_key: "no key".to_owned(), ..access.clone() }, "rejected the private key, or the key is invalid"),
+            (Access { sftp_host_key: other.1, ..access.clone() }, "host key does not match"),
         ] {
             let error = of(&access).list("").await.unwrap_err().to_string();
             assert!(error.contains(why) && error.starts_with("sftp://"), "{error}");
         }
         let away = of(&access);
         let error = away.list("").await.unwrap_err().to_string();
-        assert!(error.contains("make the folder first"), "{error}");
+        assert!(error.contains("create the directory first"), "{error}");
         server.make_folder("backups");
 
         let (size, id) = (24 << 20, "20261223-234501");
@@ -458,11 +462,11 @@ mod tests {
         let (put, ()) = tokio::join!(away.put_file(&name, &file, &note), async {
             let begin = std::time::Instant::now();
             while server.size(&format!("backups/{name}")) == 0 {
-                assert!(begin.elapsed() < ANSWER, "nothing comes");
+                assert!(begin.elapsed() < ANSWER, "the upload did not start");
                 sleep(Duration::from_millis(1)).await;
             }
             server.stop();
-            assert!(server.size(&format!("backups/{name}")) < size, "it was all there already");
+            assert!(server.size(&format!("backups/{name}")) < size, "the upload finished before the server was stopped");
             server.again();
         });
         put.unwrap();
@@ -476,7 +480,8 @@ mod tests {
         });
         assert!(held == data);
 
-        // Data without a manifest is no backup. Small files are replaced as a whole; the last one takes its folder along.
+        // Data without a manifest is not listed as a backup. Small files are replaced in full, and deleting
+        // the last file removes the directory.
         let place = Place::of(Path::new(&address), &access).unwrap();
         assert!(super::super::list(&place).await.unwrap().0.is_empty());
         for text in ["one", "another"] {

@@ -1,5 +1,5 @@
-//! OpenSSH's server for tests, with a configuration, keys and a folder of its own.
-#![allow(dead_code)] // each test program uses its part
+//! An OpenSSH server for tests, with its own configuration, keys and directory.
+#![allow(dead_code)] // each test binary uses a different subset
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 const STARTS: Duration = Duration::from_secs(30);
 
-/// A running one; killed at its end.
+/// A running OpenSSH server, killed on drop.
 pub(crate) struct Sshd {
     process: Child,
     address: SocketAddr,
@@ -22,11 +22,11 @@ impl Drop for Sshd {
     }
 }
 
-/// As `scripts/setup` puts it.
+/// Returns the directory in which `scripts/setup` installs the server.
 fn tools() -> PathBuf {
     let here = std::env::current_dir().unwrap();
     let mut found = here.ancestors().map(|up| up.join("target/tools/sshd"));
-    found.find(|path| path.exists()).expect("there is no target/tools/sshd: `make setup` fetches it")
+    found.find(|path| path.exists()).expect("target/tools/sshd is missing; run `make setup` to install it")
 }
 
 fn said(command: &str, arguments: &[&str]) -> String {
@@ -42,12 +42,12 @@ fn key(at: &Path) -> (String, String) {
 }
 
 impl Sshd {
-    /// A private key, and its public half.
+    /// Generates a key pair and returns the private and the public key.
     pub(crate) fn new_key() -> (String, String) {
         key(&tempfile::tempdir().unwrap().path().join("key"))
     }
 
-    /// `None` = this machine cannot have one, and has said so.
+    /// Starts a server. Returns `None` if `ELPIS_NO_SSHD` is set, which means that the test is to be skipped.
     pub(crate) fn start(address: SocketAddr) -> Option<Sshd> {
         if let Ok(why) = std::env::var("ELPIS_NO_SSHD") {
             eprintln!("skipped: {why}");
@@ -63,12 +63,12 @@ impl Sshd {
              Subsystem sftp internal-sftp\n"
         );
         std::fs::write(folder.path().join("conf"), text).unwrap();
-        // That user may not be let into the folder where they lie.
+        // Copy the binaries, because the server's user may not have access to their original directory.
         for file in ["usr/sbin/sshd", "usr/lib/x86_64-linux-gnu/libwrap.so.0"].map(|file| tools().join(file))
         {
             std::fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
         }
-        // As root it would want a user of its own on this machine.
+        // When run as root, sshd requires a privilege separation user on this machine.
         let user = match said("id", &["-un"]).as_str() {
             "root" => "nobody".to_owned(),
             user => user.to_owned(),
@@ -96,12 +96,12 @@ impl Sshd {
         let begin = Instant::now();
         while TcpStream::connect(self.address).is_err() {
             let ended = self.process.try_wait().unwrap();
-            assert!(ended.is_none() && begin.elapsed() < STARTS, "sshd does not start: {ended:?}");
+            assert!(ended.is_none() && begin.elapsed() < STARTS, "sshd failed to start: {ended:?}");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// With all connections: each is a process of its own.
+    /// Kills the server and its connections, each of which is a separate process.
     pub(crate) fn stop(&mut self) {
         let mut pids = vec![self.process.id()];
         let mut at = 0;
@@ -119,12 +119,12 @@ impl Sshd {
         let _ = self.process.wait();
     }
 
-    /// File with the key that may sign in.
+    /// Returns the path of the private key that is authorized to log in.
     pub(crate) fn key_file(&self) -> PathBuf {
         self.folder.path().join("user")
     }
 
-    /// Its own public key.
+    /// Returns the server's public host key.
     pub(crate) fn host_key(&self) -> String {
         std::fs::read_to_string(self.folder.path().join("host.pub")).unwrap()
     }
@@ -138,7 +138,7 @@ impl Sshd {
         self.own();
     }
 
-    /// Of a file; 0 = it is not there.
+    /// Returns the size of a file, or 0 if it does not exist.
     pub(crate) fn size(&self, name: &str) -> u64 {
         std::fs::metadata(self.folder.path().join(name)).map_or(0, |file| file.len())
     }

@@ -1,4 +1,4 @@
-//! Bytes, both ways.
+//! Bidirectional byte forwarding.
 
 use std::io::Result;
 use std::time::Duration;
@@ -6,18 +6,18 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::time::sleep;
 
 const PIECE: usize = 32 * 1024;
-/// How often a lease that is over is looked at.
+/// Interval for rechecking an expired lease.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// What the client says is for this node's server.
+/// Flow control for client data that is destined for this node's server.
 pub(super) trait Serving {
-    /// The node holds its lease.
+    /// Returns whether the node holds a valid lease.
     fn may(&self) -> bool;
-    /// Pause before each piece, milliseconds.
+    /// Returns the delay before each chunk, in milliseconds.
     fn slow_ms(&self) -> u32;
 }
 
-/// Nothing to ask.
+/// Flow control that never blocks or delays.
 struct Free;
 
 impl Serving for Free {
@@ -29,8 +29,9 @@ impl Serving for Free {
     }
 }
 
-/// Carries bytes until one side ends. To this node's server, what the client says goes on only while it is valid: a node that was
-/// cut off keeps it until it is back, or the epoch moves and the connection is cut.
+/// Forwards bytes in both directions until one side closes. With `control`, client data is forwarded only
+/// while the lease is valid. A partitioned node holds the data until it regains its lease, or until the epoch
+/// changes and the connection is closed.
 pub(super) async fn relay(
     client: impl AsyncRead + AsyncWrite + Unpin,
     server: impl AsyncRead + AsyncWrite + Unpin,
@@ -53,12 +54,12 @@ async fn carry(
     loop {
         let count = from.read(&mut piece).await?;
         if count == 0 {
-            // What is written is on its way before the end is.
+            // Shut down cleanly so that buffered data is sent before the end of the stream.
             return to.shutdown().await;
         }
         if let Some(serving) = serving {
             let slow_ms = serving.slow_ms();
-            // Even the shortest sleep is a millisecond.
+            // Skip a zero delay, because even the shortest sleep takes a millisecond.
             if slow_ms > 0 {
                 sleep(Duration::from_millis(slow_ms.into())).await;
             }
@@ -96,12 +97,12 @@ mod tests {
         client.write_all(b"COMMIT").await.unwrap();
         let mut heard = [0; 6];
         let early = timeout(Duration::from_millis(60), server.read_exact(&mut heard)).await;
-        assert!(early.is_err(), "nothing passes without a lease");
+        assert!(early.is_err(), "no data may be forwarded without a lease");
         server.write_all(b"answer").await.unwrap();
         let mut answer = [0; 6];
         client.read_exact(&mut answer).await.unwrap();
         lease.set(Lease { session: 1, until_boot_ms: boottime_ms() + 60_000, ..Lease::default() });
-        // What was read before the time-out is lost to that future: the rest must come.
+        // The timed-out read must not have consumed anything, so all of the data must arrive now.
         client.write_all(b"!").await.unwrap();
         drop(client);
         let mut rest = Vec::new();

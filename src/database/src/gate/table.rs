@@ -1,4 +1,4 @@
-//! Which connections are open, and which may be.
+//! Tracks the proxy's open connections and enforces the traffic policy on them.
 
 use elpis_node_api::{NodeId, Traffic};
 use std::collections::BTreeMap;
@@ -12,22 +12,22 @@ use tokio::sync::futures::Notified;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// What a connection carries.
+/// The kind of traffic on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Statements of this node's servers, to the primary of an epoch.
+    /// Statements from this node's services to the primary of an epoch.
     Reach { epoch: u64 },
-    /// Statements to this node's server, which leads an epoch.
+    /// Statements to this node's server as the primary of an epoch.
     Serve { epoch: u64 },
-    /// This node's server follows its source.
+    /// Replication from `source` to this node's server.
     Follow { source: NodeId },
-    /// Another node's server follows this one.
+    /// Replication from this node's server to `node`.
     Feed { node: NodeId },
-    /// Files.
+    /// A seed transfer.
     Copy,
 }
 
-/// PURE: whether it may be open.
+/// Returns whether the traffic policy and current epoch allow a connection of this kind.
 fn permits(kind: Kind, traffic: &Traffic, epoch: u64) -> bool {
     match kind {
         Kind::Reach { epoch: of } => of == epoch,
@@ -38,12 +38,12 @@ fn permits(kind: Kind, traffic: &Traffic, epoch: u64) -> bool {
     }
 }
 
-/// The table.
+/// The open connections and the current traffic policy.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     inner: Mutex<Inner>,
     closed: Notify,
-    /// What is allowed has changed.
+    /// Notified when the policy or epoch changes.
     changed: Notify,
 }
 
@@ -55,7 +55,7 @@ struct Inner {
     next: u64,
 }
 
-/// An open connection; closed when this is dropped.
+/// Permit for an open connection. Dropping it marks the connection as closed.
 #[derive(Debug)]
 pub(super) struct Place<'a> {
     table: &'a Table,
@@ -64,9 +64,9 @@ pub(super) struct Place<'a> {
 }
 
 impl Place<'_> {
-    /// Works until it is done, or the connection may not be open any more.
+    /// Runs `work` until it completes or the permit is revoked.
     pub(super) async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let cut = || Error::new(ErrorKind::ConnectionAborted, "it is not allowed any more");
+        let cut = || Error::new(ErrorKind::ConnectionAborted, "the connection is no longer allowed");
         self.cut.run_until_cancelled(work).await.unwrap_or_else(|| Err(cut()))
     }
 }
@@ -83,7 +83,7 @@ impl Table {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place for a connection; `None` = it is not allowed now.
+    /// Returns a permit, or `None` if the connection is not currently allowed.
     pub(super) fn open(&self, kind: Kind) -> Option<Place<'_>> {
         let mut inner = self.lock();
         if !permits(kind, &inner.traffic, inner.epoch) {
@@ -95,7 +95,7 @@ impl Table {
         Some(Place { table: self, number, cut })
     }
 
-    /// A place as soon as it is allowed. `None`: not within the limit, or never again.
+    /// Waits for a permit. Returns `None` if `limit` elapses or the requested epoch has already ended.
     pub(super) async fn opened(&self, kind: Kind, limit: Duration) -> Option<Place<'_>> {
         let waits = async {
             loop {
@@ -113,31 +113,32 @@ impl Table {
         timeout(limit, waits).await.ok().flatten()
     }
 
-    /// Ends at the next change of what is allowed: counted from this call, not from the first look at the future.
+    /// Returns a future that resolves at the next policy or epoch change after this call, even if the change
+    /// happens before the first poll.
     pub(super) fn changed(&self) -> Pin<Box<Notified<'_>>> {
         let mut changed = Box::pin(self.changed.notified());
         changed.as_mut().enable();
         changed
     }
 
-    /// Pause of a statement, milliseconds.
+    /// Returns the throttling delay for statements, in milliseconds.
     pub(super) fn slow_ms(&self) -> u32 {
         self.lock().traffic.slow_ms
     }
 
-    /// Whom this node's server may follow.
+    /// Returns the node from which this node's server may replicate.
     pub(super) fn source(&self) -> Option<NodeId> {
         self.lock().traffic.source
     }
 
-    /// From now on. Returns when nothing is open any more that is not allowed.
+    /// Sets the traffic policy. Returns once all connections that it forbids are closed.
     pub(super) async fn allow(&self, traffic: Traffic) {
         self.lock().traffic = traffic;
         self.changed.notify_waiters();
         self.cut().await;
     }
 
-    /// The database is in this epoch.
+    /// Sets the current database epoch. Returns once all statement connections of other epochs are closed.
     pub(super) async fn in_epoch(&self, epoch: u64) {
         self.lock().epoch = epoch;
         self.changed.notify_waiters();
@@ -180,7 +181,7 @@ mod tests {
         let serving = tokio::spawn(async move {
             let place = theirs.open(Kind::Serve { epoch: 3 }).unwrap();
             let cut = place.during(std::future::pending::<Result<()>>()).await;
-            // It takes its time to end.
+            // Simulate a connection that is slow to close.
             wait.await.unwrap();
             cut
         });
@@ -188,12 +189,12 @@ mod tests {
             tokio::task::yield_now().await;
         }
         let mut obeying = Box::pin(table.allow(Traffic { number: 2, serve: Some(4), ..Traffic::default() }));
-        assert!(timeout(Duration::from_millis(50), &mut obeying).await.is_err(), "one is still open");
-        assert!(table.open(Kind::Serve { epoch: 3 }).is_none(), "but no new one");
+        assert!(timeout(Duration::from_millis(50), &mut obeying).await.is_err(), "must wait while a connection is still open");
+        assert!(table.open(Kind::Serve { epoch: 3 }).is_none(), "new connections must already be rejected");
         go_on.send(()).unwrap();
         obeying.await;
         assert!(serving.await.unwrap().is_err());
-        assert!(table.open(Kind::Serve { epoch: 4 }).is_none(), "the map does not know it yet");
+        assert!(table.open(Kind::Serve { epoch: 4 }).is_none(), "the cluster map is not at this epoch yet");
         table.in_epoch(4).await;
         assert!(table.open(Kind::Serve { epoch: 4 }).is_some());
     }
@@ -210,7 +211,7 @@ mod tests {
             table.allow(Traffic { number: 1, serve: Some(4), ..Traffic::default() }).await;
         };
         assert!(tokio::join!(wanted, opens).0.is_some());
-        assert!(table.opened(Kind::Serve { epoch: 3 }, long).await.is_none(), "it does not come back");
+        assert!(table.opened(Kind::Serve { epoch: 3 }, long).await.is_none(), "a past epoch must be rejected");
         assert!(table.opened(Kind::Serve { epoch: 5 }, Duration::from_millis(20)).await.is_none());
     }
 

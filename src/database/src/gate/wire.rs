@@ -1,5 +1,6 @@
-//! The words between two gates, before the bytes they carry: version, what is asked for, epoch; one byte as answer. What is
-//! asked of the history database is in small letters.
+//! The handshake between two proxies, which precedes the forwarded bytes. The request consists of a version,
+//! a type letter and an epoch, and the response is one byte. Requests for the history database use lower-case
+//! type letters.
 
 use elpis_node_api::DatabaseKind;
 use std::io::{Error, ErrorKind, Result};
@@ -8,14 +9,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 const VERSION: u8 = 1;
 const LENGTH: usize = 10;
 
-/// What is asked for.
+/// The kind of connection that a peer requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ask {
-    /// The primary of this epoch.
+    /// A connection to the primary of this epoch.
     Statements { epoch: u64 },
-    /// To replicate from this server.
+    /// A connection for replicating from this server.
     Replication,
-    /// The files of this server.
+    /// A copy of this server's files.
     Copy,
 }
 
@@ -68,7 +69,7 @@ pub(super) async fn send(to: &mut (impl AsyncWrite + Unpin), of: DatabaseKind, a
 pub(super) async fn asked(from: &mut (impl AsyncRead + Unpin)) -> Result<(DatabaseKind, Ask)> {
     let mut bytes = [0; LENGTH];
     from.read_exact(&mut bytes).await?;
-    let odd = || Error::new(ErrorKind::InvalidData, "a gate of another version asks, or no gate");
+    let odd = || Error::new(ErrorKind::InvalidData, "invalid handshake: the peer is not a database proxy, or uses a different protocol version");
     Ask::read(bytes).ok_or_else(odd)
 }
 
@@ -94,11 +95,11 @@ mod tests {
                 assert_eq!(Ask::read(ask.bytes(of)), Some((of, ask)));
             }
         }
-        // A gate of before reads it.
+        // The encoding must stay readable by older proxies.
         assert_eq!(Ask::Statements { epoch: 7 }.bytes(DatabaseKind::Main), *b"\x01S\0\0\0\0\0\0\0\x07");
         let mut bytes = Ask::Copy.bytes(DatabaseKind::Main);
         bytes[0] = 2;
-        assert_eq!(Ask::read(bytes), None, "another version");
+        assert_eq!(Ask::read(bytes), None, "an unknown version must be rejected");
         assert_eq!(Ask::read([1, b'x', 0, 0, 0, 0, 0, 0, 0, 0]), None);
     }
 }

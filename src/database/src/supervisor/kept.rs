@@ -1,5 +1,6 @@
-//! What a restarted node agent knows of the server that goes on: whom it follows through which port of the gate (MariaDB
-//! itself knows the port alone), and whether it still has everything that it acknowledged.
+//! State that a restarted node daemon needs about a server that kept running: which node the server
+//! replicates from and through which proxy port (MariaDB only knows the port), and whether it still has every
+//! transaction that it acknowledged.
 
 use crate::Error;
 use crate::folder::Folder;
@@ -8,7 +9,8 @@ use elpis_node_api::NodeId;
 use std::fs;
 use std::path::PathBuf;
 
-/// Kept on disk beside the copy, so that a restarted node agent knows.
+/// The replication source and proxy port, stored in the database directory so that they survive a restart of
+/// the node daemon.
 #[derive(Debug)]
 pub(super) struct Source {
     file: PathBuf,
@@ -35,7 +37,8 @@ impl Source {
         self.held.map_or(0, |held| held.1)
     }
 
-    /// From now on. Written before the server is told: a source that it does not have yet is set again.
+    /// Sets and saves the source. Call this before configuring the server: if the server does not have the
+    /// saved source yet, the source is configured again.
     pub(super) fn set(&mut self, held: Option<(NodeId, u16)>) -> Result<(), Error> {
         self.held = held;
         let text = held.map(|(node, port)| format!("{node} {port}\n")).unwrap_or_default();
@@ -44,14 +47,16 @@ impl Source {
     }
 }
 
-/// Another one after each start of the machine; without one nothing is believed.
+/// Returns the kernel's boot ID, which changes on every boot. If it is unavailable, saved state is never
+/// trusted.
 fn boot_id() -> String {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     text.trim().to_owned()
 }
 
-/// The part of the memory that is about the server, not about its supervisor: instance, how often it began to follow,
-/// whether it is whole. Written before what it is about is done; an instance that is no more says nothing.
+/// The persisted part of the supervisor's memory, which describes the server rather than the supervisor: the
+/// instance, how often replication was started, and whether the server has everything it acknowledged. It is
+/// written before the corresponding action is executed, and ignored if the instance no longer exists.
 #[derive(Debug)]
 pub(super) struct Kept {
     file: PathBuf,
@@ -68,7 +73,7 @@ impl Kept {
         let read = || {
             let text = fs::read_to_string(folder.path("whole")).ok()?;
             let mut words = text.split_ascii_whitespace();
-            // After a start of the machine another process may have the same start time.
+            // After a reboot, a different process may have the same start time.
             if words.next()? != boot_id() {
                 return None;
             }
@@ -87,10 +92,10 @@ impl Kept {
         let text = format!("{} {} {} {}\n", boot_id(), now.0, now.1, u8::from(now.2));
         match fs::write(&self.file, text) {
             Ok(()) => self.last = now,
-            // The worst that a restart then believes is what stood before: so what stood before goes.
+            // Delete the outdated file so that it is not trusted after a restart.
             Err(error) => {
                 let _ = fs::remove_file(&self.file);
-                tracing::warn!(%error, file = %self.file.display(), "not kept");
+                tracing::warn!(%error, file = %self.file.display(), "failed to save the server state");
             }
         }
     }

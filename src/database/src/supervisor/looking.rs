@@ -1,4 +1,4 @@
-//! What the server is found to be.
+//! Observes the state of the database server.
 
 use super::Supervisor;
 use super::probing::Probe;
@@ -10,12 +10,14 @@ use elpis_node_api::durable;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A server whose commits cannot be acknowledged starts anew after so long; a failover comes first where another one can lead.
+/// Time after which a server with commits that cannot be acknowledged is restarted. If another node can
+/// become the primary, a failover happens first.
 const HANGS: Duration = Duration::from_secs(4);
-const STUCK: &str = "commits wait for an acknowledgement that cannot come: the replica received them before it could acknowledge";
+const STUCK: &str = "commits are waiting for an acknowledgement that will never arrive: the replica received them before \
+ it could acknowledge";
 
 impl Supervisor {
-    /// Brings `local` up to date as far as the server answers.
+    /// Polls the server and updates `local` with whatever it reports.
     pub(super) async fn look(&mut self) {
         let Some(instance) = self.server.instance() else {
             let instance = self.local.instance;
@@ -35,13 +37,14 @@ impl Supervisor {
         (self.seen, self.local.room) = (true, self.disk.room());
         let new = self.known != Some(instance);
         if new && let Err(error) = self.take_position().await {
-            tracing::debug!(%error, "a new copy has not taken its position yet");
+            tracing::debug!(%error, "failed to set the GTID position of the new copy");
             self.seen = false;
             return;
         }
-        // Only this supervisor gives the server a source, and writes that down first; what it wrote may be lost.
+        // Only this supervisor configures a source, and it saves the source first. The saved value may have
+        // been lost, however.
         let replica = new || self.follows || self.source.node().is_some();
-        // One that is not open yet waits for the rows of its fence.
+        // A primary that is not open yet is waiting for its fence write to be acknowledged.
         let opens = self.local.semi_master && self.memory.leading.is_none();
         let wanted = Wanted { replica, waits: opens || !self.probe.good(false) };
         self.verifying.on((instance, self.memory.follows));
@@ -55,7 +58,7 @@ impl Supervisor {
                 }
                 local.hangs = self.stuck.is_some_and(|since| since.elapsed() >= HANGS);
                 local.writes = self.probe.good(aside.waits && self.stuck.is_none());
-                // The gate was restarted and listens elsewhere: its source is none that can be reached.
+                // If the proxy has restarted on a different port, the configured source is unreachable.
                 let elsewhere = self.gate.port().is_some_and(|port| port != aside.port);
                 if local.source.is_some() && (self.source.port() != aside.port || elsewhere) {
                     local.source = None;
@@ -63,10 +66,10 @@ impl Supervisor {
                 self.compared().await;
                 local.same = self.verifying.outcome == Some(true);
                 local.broken |= self.verifying.outcome == Some(false);
-                // One that could not write has no other rows than the primary.
+                // A write error caused by a full disk does not mean that the replica has diverged.
                 local.broken |= aside.no_room && !self.disk.full_lately();
                 local.room = self.disk.room();
-                // Its threads stood still on purpose.
+                // The comparison stopped the replication threads on purpose.
                 if compares && !local.broken {
                     (local.io, local.sql, local.connected) = (true, true, true);
                 }
@@ -74,35 +77,37 @@ impl Supervisor {
                 self.starts.lives();
             }
             Err(error) => {
-                tracing::debug!(%error, "MariaDB does not answer");
-                // It stands as it was last seen; whether it acknowledges is not known.
+                tracing::debug!(%error, "MariaDB did not respond");
+                // Keep the last observed state. It is unknown whether the server acknowledges, so assume that
+                // it may.
                 (self.local.up, self.local.writes, self.local.connected) = (true, false, false);
                 (self.local.acks, self.local.answers, self.seen) = (true, false, false);
             }
         }
     }
 
-    /// A new copy begins where it was taken.
+    /// Sets the GTID position of a newly seeded or restored copy.
     async fn take_position(&mut self) -> Result<(), Error> {
         let file = self.folder.data().join(copy::POSITION);
         let Ok(position) = std::fs::read_to_string(&file) else { return Ok(()) };
         let text = format!(
             "RESET MASTER; SET GLOBAL gtid_binlog_state='{position}'; SET GLOBAL gtid_slave_pos='{position}'"
         );
-        self.sql.run_made("a copy's position", text).await?;
-        // For good: taken once more after a power cut, it would forget what has been applied since.
+        self.sql.run_made("setting the GTID position of the new copy", text).await?;
+        // Remove the file durably. Setting the position again after a power failure would lose track of
+        // everything applied since.
         durable::remove(&file).map_err(|e| Error::File(format!("cannot remove {}", file.display()), e))
     }
 
     async fn compared(&mut self) {
         match self.verifying.ended().await {
             Some(Ended::Differs(tables)) => {
-                let text = format!("this copy differs from the primary in {tables}; it is made anew");
+                let text = format!("this replica differs from the primary in {tables} and will be rebuilt");
                 self.events.say("database", &text);
             }
             Some(Ended::Failed(error)) => {
                 self.copy_trouble(format!(
-                    "this copy could not be compared with the primary: {error}; trying again"
+                    "failed to compare this replica with the primary: {error}; retrying"
                 ));
             }
             None => {}

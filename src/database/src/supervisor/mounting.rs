@@ -1,5 +1,5 @@
-//! A disk that was mounted for the history database is waited for: without it, a copy of everything would be made on the disk
-//! below.
+//! Waits for the history database's dedicated disk to be mounted. Otherwise the whole database would be
+//! copied to the disk that holds the mount point.
 
 use crate::folder::{Folder, make_own};
 use elpis_cluster::agent::database::Events;
@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Pause between two looks.
+/// Interval between checks.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Says that the folder was a disk of its own.
+/// Returns the path of the marker file which records that the directory was on a dedicated disk.
 fn mark(folder: &Folder) -> PathBuf {
     folder.node().join(DatabaseKind::Main.folder()).join("history.disk")
 }
 
-/// Returns when the folder is what it was before, or a disk for the first time.
+/// Waits until the directory is on a dedicated disk, if it was on one before.
 pub(super) async fn wait(folder: &Folder, events: &Events) {
     if folder.kind() != DatabaseKind::History {
         return;
@@ -31,8 +31,8 @@ pub(super) async fn wait(folder: &Folder, events: &Events) {
             events.say(
                 "disk",
                 &format!(
-                    "the disk of the history database is not mounted on {}: mount it, and start this node anew; if there is \
-                     none any more, remove {}",
+                    "the disk of the history database is not mounted on {}: mount it and restart this \
+                     node, or delete {} if the disk no longer exists",
                     place.display(),
                     mark.display()
                 ),
@@ -42,7 +42,8 @@ pub(super) async fn wait(folder: &Folder, events: &Events) {
     }
 }
 
-/// One that is a disk of its own is remembered as such.
+/// Returns whether the directory can be used. Creates the marker file if the directory is on a dedicated
+/// disk.
 fn is_there(place: &Path, mark: &Path) -> bool {
     let device = |folder: &Path| fs::metadata(folder).map(|found| found.dev()).ok();
     let own = device(place).is_some_and(|disk| mark.parent().and_then(device) != Some(disk));
@@ -52,7 +53,7 @@ fn is_there(place: &Path, mark: &Path) -> bool {
     if !mark.exists()
         && let Err(error) = mark.parent().map_or(Ok(()), make_own).and_then(|()| fs::write(mark, ""))
     {
-        tracing::warn!(%error, file = %mark.display(), "not kept");
+        tracing::warn!(%error, file = %mark.display(), "failed to write the disk marker file");
     }
     true
 }
@@ -65,11 +66,11 @@ mod tests {
     fn a_disk_that_was_there_is_missed() {
         let node = tempfile::tempdir().unwrap();
         let (place, mark) = (node.path().join("history"), node.path().join("history.disk"));
-        assert!(is_there(&place, &mark), "it is made later");
+        assert!(is_there(&place, &mark), "a directory that does not exist yet is created later");
         fs::create_dir(&place).unwrap();
         assert!(is_there(&place, &mark) && !mark.exists());
         fs::remove_dir(&place).unwrap();
-        // Another file system than that of the folder.
+        // Use a file system other than that of the node directory.
         std::os::unix::fs::symlink("/proc", &place).unwrap();
         assert!(is_there(&place, &mark) && mark.exists());
         fs::remove_file(&place).unwrap();

@@ -1,11 +1,13 @@
-//! Whether the server writes: rows of the supervisor's own, twice a second while it leads.
+//! The write probe. While the server is the primary, the supervisor writes a row twice a second to check that
+//! it accepts writes.
 
 use super::Supervisor;
 use crate::rows::{Purpose, Written};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The write probe's pace, and how long it may take while nothing waits for an acknowledgement.
+/// Interval between probes. A probe fails after `PROBE_TIMEOUT` unless commits are waiting for an
+/// acknowledgement.
 const PROBE: Duration = Duration::from_millis(500);
 const PROBE_LIMIT: Duration = Duration::from_millis(400);
 
@@ -13,7 +15,7 @@ const PROBE_LIMIT: Duration = Duration::from_millis(400);
 pub(super) struct Probe {
     asked: Option<Instant>,
     answered: Option<Instant>,
-    /// The last one was refused.
+    /// Whether the last probe returned an error.
     failed: bool,
 }
 
@@ -22,7 +24,7 @@ impl Probe {
         self.asked.is_some() && self.answered.is_none()
     }
 
-    /// Whether the server writes, or only waits for an acknowledgement.
+    /// Returns whether the server accepts writes or is merely waiting for an acknowledgement.
     pub(super) fn good(&self, waits_for_acknowledgement: bool) -> bool {
         let late = self.asked.is_some_and(|asked| asked.elapsed() > PROBE_LIMIT);
         waits_for_acknowledgement || !(self.failed || (self.waits() && late))
@@ -30,7 +32,7 @@ impl Probe {
 }
 
 impl Supervisor {
-    /// A row was acknowledged, or failed.
+    /// Handles the result of a write that was acknowledged or failed.
     pub(super) fn take(&mut self, slot: u16, written: Written) {
         let Some(Written { purpose, turn, done }) = self.rows.ended(slot, written) else { return };
         if done.is_ok() {
@@ -40,7 +42,7 @@ impl Supervisor {
             (self.probe.answered, self.probe.failed) = (Some(Instant::now()), done.is_err());
         }
         if let Err(error) = done {
-            tracing::debug!(%error, ?purpose, "a row of the supervisor");
+            tracing::debug!(%error, ?purpose, "probe write failed");
             return;
         }
         match purpose {
@@ -53,7 +55,7 @@ impl Supervisor {
         }
     }
 
-    /// Asks the server to write, twice a second, while it leads.
+    /// Starts a probe if one is due and the server is the primary.
     pub(super) fn probe(&mut self) {
         if self.memory.leading.is_none() || self.known.is_none() {
             self.probe = Probe::default();
@@ -63,7 +65,7 @@ impl Supervisor {
         if !waits && self.probe.asked.is_none_or(|asked| asked.elapsed() >= PROBE) {
             (self.probe.asked, self.probe.answered) = (Some(Instant::now()), None);
             if let Err(error) = self.rows.write(Purpose::Probe, 0, &[]) {
-                tracing::warn!(%error, "the write probe");
+                tracing::warn!(%error, "failed to start the write probe");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What is known of the other members' positions, kept on disk, and the purge of binary logs under way.
+//! Persists the replication positions of the other members and schedules binary log purges.
 
 use crate::copy::Given;
 use crate::folder::Folder;
@@ -11,9 +11,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Pause between two looks.
+/// Interval between purges.
 const PACE: Duration = Duration::from_secs(10);
-/// A node that was given a copy has so long to prepare it and to follow, however long it was away: no log goes before.
+/// Time that a seeded node gets to prepare its copy and start replicating, regardless of how long it was
+/// offline. Logs are not purged during this time.
 const COPIED: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub(super) struct Purging {
     notes: Notes,
     given: watch::Receiver<Given>,
     last: Instant,
-    /// What was there at the last look.
+    /// The state of the binary logs at the last check.
     pub(super) logs: Logs,
     task: Option<JoinHandle<Result<logs::Purged, Error>>>,
 }
@@ -43,8 +44,8 @@ impl Purging {
         }
     }
 
-    /// Takes what the master says and, while the server answers, purges what nobody needs; on a disk that is short of
-    /// room also what somebody far behind needs.
+    /// Records the positions reported by the master and, if the server is responsive, purges the logs that no
+    /// member needs. If disk space is low, it also purges logs needed by members that are far behind.
     pub(super) async fn step(&mut self, applied: Option<&Applied>, answers: bool, short: bool) {
         if let Some(task) = self.task.take_if(|task| task.is_finished()) {
             match task.await {
@@ -54,8 +55,8 @@ impl Purging {
                         tracing::info!(short, "{said}");
                     }
                 }
-                Ok(Err(error)) => tracing::warn!(%error, "binary logs are not purged; trying again"),
-                Err(error) => tracing::warn!(%error, "purging binary logs was cut short"),
+                Ok(Err(error)) => tracing::warn!(%error, "failed to purge binary logs; retrying"),
+                Err(error) => tracing::warn!(%error, "the binary log purge task was aborted"),
             }
         }
         let Some(applied) = applied.filter(|_| self.last.elapsed() >= PACE && self.task.is_none()) else {
@@ -64,8 +65,9 @@ impl Purging {
         self.notes.hear(applied, self.last.elapsed().as_secs());
         self.last = Instant::now();
         if let Err(error) = fs::write(&self.file, write(&self.notes)) {
-            // A restarted node agent would take old positions for new ones: older is only more careful.
-            tracing::warn!(%error, file = %self.file.display(), "not kept");
+            // A restarted node daemon would then use outdated positions, which only makes purging more
+            // conservative.
+            tracing::warn!(%error, file = %self.file.display(), "failed to save the members' replication positions");
         }
         let given = *self.given.borrow();
         let lately = given.under_way || given.last.is_some_and(|last| last.elapsed() < COPIED);
@@ -77,10 +79,10 @@ impl Purging {
     }
 }
 
-/// First line of the file: what follows is in this version's form.
+/// First line of the file, which identifies the format version.
 const VERSION: &str = "members 1\n";
 
-/// A line a member: node, position or `-`, seconds away.
+/// Serializes one line per member: node ID, position or `-`, and seconds offline.
 fn write(notes: &Notes) -> String {
     let seq = |note: &Note| note.seq.map_or_else(|| "-".to_owned(), |seq| seq.to_string());
     let lines = notes.0.iter().map(|(node, note)| format!("{node} {} {}\n", seq(note), note.away_s));
@@ -95,7 +97,8 @@ fn read(text: &str) -> Notes {
         let seq = if seq == "-" { None } else { Some(seq.parse().ok()?) };
         Some((node, Note { seq, away_s: words.next()?.parse().ok()? }))
     };
-    // Of another version nothing is known: then nothing goes until every member was heard of.
+    // A file with another version is ignored. Nothing is then purged until every member has reported its
+    // position.
     Notes(text.strip_prefix(VERSION).unwrap_or_default().lines().filter_map(note).collect())
 }
 

@@ -1,5 +1,6 @@
-//! What MariaDB makes and does not sync is synced. It writes a table's list of partitions (`.par`) and never calls
-//! fsync for it: after a power cut the file may be empty, and the table cannot be opened any more (error 1696).
+//! Syncs files that MariaDB creates without syncing. MariaDB never calls fsync on a table's partition list
+//! (`.par`), so after a power failure the file may be empty and the table can no longer be opened (error
+//! 1696).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,14 +11,16 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Pause between two looks.
+/// Interval between checks.
 const PACE: Duration = Duration::from_millis(500);
-/// The file system is synced so long after a change, and once more: a file may be written long after it was made.
+/// Delays after a change at which the file system is synced. It is synced twice because a file may be written
+/// long after it was created.
 const AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
-/// Pause after a failure.
+/// Delay before retrying a failed sync.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Each schema's folder, and when a file of it was made, renamed or removed: seconds and nanoseconds.
+/// Modification time of each schema directory as (seconds, nanoseconds). It changes when a file is created,
+/// renamed or removed.
 type Schemas = BTreeMap<OsString, (i64, i64)>;
 
 #[derive(Debug)]
@@ -25,18 +28,18 @@ pub(super) struct Settling {
     data: PathBuf,
     looked: Option<Instant>,
     seen: Schemas,
-    /// When to sync, the next one last.
+    /// Scheduled sync times, with the next one last.
     due: Vec<Instant>,
     task: Option<JoinHandle<std::io::Result<()>>>,
 }
 
 impl Settling {
-    /// `data`: MariaDB's folder. All that is in it already is synced too.
+    /// Creates a syncer for MariaDB's data directory `data`. Existing files are synced too.
     pub(super) fn new(data: PathBuf) -> Settling {
         Settling { data, looked: None, seen: Schemas::new(), due: Vec::new(), task: None }
     }
 
-    /// Looks for tables that were made or changed, and syncs the file system when it is time.
+    /// Checks for created or altered tables, and syncs the file system when a sync is due.
     pub(super) async fn step(&mut self, now: Instant) {
         if self.looked.is_some_and(|looked| now < looked + PACE) {
             return;
@@ -50,7 +53,7 @@ impl Settling {
         if let Some(task) = self.task.take_if(|task| task.is_finished())
             && let Err(error) = task.await.unwrap_or_else(|cut_short| Err(std::io::Error::other(cut_short)))
         {
-            tracing::warn!(%error, folder = %self.data.display(), "not synced; trying again");
+            tracing::warn!(%error, folder = %self.data.display(), "failed to sync the file system; retrying");
             self.due.push(now + AGAIN);
         }
         if self.task.is_none() && self.due.pop_if(|due| *due <= now).is_some() {
@@ -60,7 +63,8 @@ impl Settling {
     }
 }
 
-/// Empty where there is no copy.
+/// Returns the modification times of the schema directories, or an empty map if the data directory does not
+/// exist.
 fn schemas(data: &Path) -> Schemas {
     let Ok(entries) = fs::read_dir(data) else { return Schemas::new() };
     let folder = |entry: fs::DirEntry| {
@@ -80,27 +84,27 @@ mod tests {
 
     #[tokio::test]
     async fn syncs_twice_after_each_change_and_then_rests() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("failed to create the temporary directory");
         let schema = folder.path().join("pandora");
-        fs::create_dir(&schema).expect("a schema");
+        fs::create_dir(&schema).expect("failed to create the schema directory");
         let mut settling = (Settling::new(folder.path().to_owned()), Instant::now());
-        assert_eq!(syncs(&mut settling).await, 2, "what is there already");
+        assert_eq!(syncs(&mut settling).await, 2, "existing files");
         assert_eq!(syncs(&mut settling).await, 0, "nothing changed");
-        fs::write(schema.join("t.par"), "0").expect("a file");
-        assert_eq!(syncs(&mut settling).await, 2, "a table was made");
-        fs::write(folder.path().join("binlog.000001"), "0").expect("a file");
-        assert_eq!(syncs(&mut settling).await, 0, "no table");
-        fs::remove_dir_all(&schema).expect("removed");
+        fs::write(schema.join("t.par"), "0").expect("failed to write the file");
+        assert_eq!(syncs(&mut settling).await, 2, "a table was created");
+        fs::write(folder.path().join("binlog.000001"), "0").expect("failed to write the file");
+        assert_eq!(syncs(&mut settling).await, 0, "the new file is not a table");
+        fs::remove_dir_all(&schema).expect("failed to remove the schema directory");
         assert_eq!(syncs(&mut settling).await, 2, "a schema was removed");
     }
 
-    /// How often it syncs within 20 s.
+    /// Returns the number of syncs within 20 s of simulated time.
     async fn syncs((settling, now): &mut (Settling, Instant)) -> usize {
         let mut count = 0;
         for _ in 0..40 {
             settling.step(*now).await;
             if let Some(task) = settling.task.take() {
-                task.await.expect("runs").expect("synced");
+                task.await.expect("the sync task panicked").expect("the sync failed");
                 count += 1;
             }
             *now += PACE;

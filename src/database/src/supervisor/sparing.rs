@@ -1,4 +1,5 @@
-//! The history database takes no more samples before its disk is full: on a disk that it shares, the main database would end.
+//! Pauses history writes when disk space is critical. Otherwise the history database could fill a shared disk
+//! and take down the main database.
 
 use super::Supervisor;
 use crate::Error;
@@ -6,28 +7,30 @@ use crate::sql::is_missing;
 use elpis_cluster::database::Room;
 use elpis_node_api::DatabaseKind;
 
-/// Read by the job that moves samples. It may still delete, which makes room.
+/// Sets the flag that the archiving job checks. The job can still delete rows, which frees space.
 const SHORT: &str = "REPLACE INTO history.tconfig (token, value) VALUES ('disk_is_short', '1')";
 const ENOUGH: &str = "REPLACE INTO history.tconfig (token, value) VALUES ('disk_is_short', '0')";
 
 impl Supervisor {
-    /// What is there can be read all the same; samples wait in the main database.
+    /// Pauses or resumes history writes according to the free disk space. While they are paused, existing
+    /// history stays readable and samples remain in the main database.
     pub(super) async fn spare_disk(&mut self) {
         let leads = self.memory.leading.is_some() && self.known.is_some() && self.seen;
         let short = self.disk.room() >= Room::Critical;
         if self.folder.kind() != DatabaseKind::History || !leads || self.spares == Some(short) {
             return;
         }
-        match self.sql.run_soon("sparing its disk", if short { SHORT } else { ENOUGH }).await {
+        match self.sql.run_soon("updating the low disk space flag", if short { SHORT } else { ENOUGH }).await {
             Ok(()) => {}
-            // Its tables are not made yet: nothing can fill the disk. They begin as if there was room.
+            // The tables do not exist yet, so nothing can fill the disk. They are created with the flag
+            // cleared.
             Err(Error::Sql(_, error)) if is_missing(&error) => {
                 if short {
                     return;
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, short, "the history database cannot be told how its disk is");
+                tracing::warn!(%error, short, "failed to update the low disk space flag in the history database");
                 return;
             }
         }
@@ -35,10 +38,11 @@ impl Supervisor {
         if short {
             self.events.say(
                 "disk",
-                "the history database takes no more samples: its disk is nearly full; they wait in the main database",
+                "archiving to the history database is paused because its disk is nearly full; samples \
+                 remain in the main database",
             );
         } else if before == Some(true) {
-            self.events.say("disk", "the history database takes samples again");
+            self.events.say("disk", "archiving to the history database has resumed");
         }
     }
 }

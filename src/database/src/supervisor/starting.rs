@@ -1,12 +1,13 @@
-//! How often a server is started again that does not live long.
+//! Restart backoff for a server that exits soon after starting.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pauses before a server is started again that did not live long.
+/// Delays before consecutive restarts of a server that exited early.
 const STARTS: [Duration; 5] =
     [Duration::ZERO, Duration::ZERO, Duration::from_secs(1), Duration::from_secs(5), Duration::from_secs(20)];
-/// A copy with which the server did not start so often is no good: what nobody acknowledged cannot always be cut off.
+/// Number of failed starts after which the local copy is considered unusable. Recovery cannot always truncate
+/// unacknowledged transactions.
 const IN_VAIN: u32 = 4;
 const LIVED: Duration = Duration::from_secs(30);
 
@@ -14,12 +15,13 @@ const LIVED: Duration = Duration::from_secs(30);
 pub(super) struct Starts {
     count: usize,
     last: Option<Instant>,
-    /// Starts as a replica, one after the other, of which none came to answer.
+    /// Number of consecutive starts as a replica after which the server never responded.
     in_vain: u32,
 }
 
 impl Starts {
-    /// Whether the server may be started now. `full`: where it does not start the disk is to blame, not the copy.
+    /// Returns whether the server may be started now, and records the start if so. With `disk_full`, a failed
+    /// start is attributed to the disk and does not count against the copy.
     pub(super) fn may(&mut self, as_replica: bool, full: bool) -> bool {
         let passed = self.last.map_or(Duration::MAX, |last| last.elapsed());
         if passed > LIVED {
@@ -33,12 +35,12 @@ impl Starts {
         true
     }
 
-    /// The server came to answer.
+    /// Records that the server has responded.
     pub(super) fn lives(&mut self) {
         self.in_vain = 0;
     }
 
-    /// The copy is no good.
+    /// Returns whether the local copy is considered unusable.
     pub(super) fn hopeless(&self) -> bool {
         self.in_vain >= IN_VAIN
     }

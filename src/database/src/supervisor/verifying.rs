@@ -1,31 +1,32 @@
-//! A comparison that is under way, and what came of it.
+//! Tracks the comparison of a replica with the primary, and its result.
 
 use crate::Error;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Pause after a comparison that could not be made.
+/// Delay before retrying a comparison that could not be completed.
 const AGAIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct Verifying {
-    /// Instance of the server, and how often it had begun to follow.
+    /// The server instance and its replication start count, to which the result applies.
     of: (u64, u64),
-    /// The rows are the primary's, or are not; `None` = not known yet.
+    /// Whether the replica's rows match the primary's, or `None` if not yet known.
     pub(super) outcome: Option<bool>,
     task: Option<JoinHandle<Result<Vec<String>, Error>>>,
     failed: Option<Instant>,
 }
 
-/// What came of a comparison, where there is something to say.
+/// A comparison result that needs to be reported.
 pub(super) enum Ended {
     Differs(String),
     Failed(Error),
 }
 
 impl Verifying {
-    /// What was found out is of this server since it last began to follow; of another one it says nothing.
+    /// Sets the server instance and replication start count. If they have changed, the earlier result no
+    /// longer applies and is discarded.
     pub(super) fn on(&mut self, of: (u64, u64)) {
         if self.of != of {
             self.stop();
@@ -34,12 +35,13 @@ impl Verifying {
         }
     }
 
-    /// Threads of the server stand still for it.
+    /// Returns whether a comparison is running, in which case it has stopped the replication threads.
     pub(super) fn runs(&self) -> bool {
         self.task.as_ref().is_some_and(|task| !task.is_finished())
     }
 
-    /// Gives one up that goes on; replication goes on by the next orders. What has ended counts.
+    /// Aborts a running comparison. Later actions restart replication. The result of a finished comparison is
+    /// kept.
     pub(super) fn stop(&mut self) {
         if let Some(task) = self.task.take_if(|task| !task.is_finished()) {
             task.abort();
@@ -50,13 +52,13 @@ impl Verifying {
         self.task = Some(tokio::spawn(work));
     }
 
-    /// Whether one is to be begun.
+    /// Returns whether a comparison should be started.
     pub(super) fn due(&self) -> bool {
         let wait = self.failed.is_some_and(|failed| failed.elapsed() < AGAIN);
         self.outcome.is_none() && self.task.is_none() && !wait
     }
 
-    /// Takes in one that has ended. Returns at once.
+    /// Collects the result of a finished comparison without waiting. Returns a mismatch or error, if any.
     pub(super) async fn ended(&mut self) -> Option<Ended> {
         let task = self.task.take_if(|task| task.is_finished())?;
         let failed = match task.await {
@@ -65,7 +67,7 @@ impl Verifying {
                 return (!differ.is_empty()).then(|| Ended::Differs(differ.join(", ")));
             }
             Ok(Err(error)) => error,
-            Err(_) => Error::Other("it was cut short".to_owned()),
+            Err(_) => Error::Other("the task was aborted".to_owned()),
         };
         self.failed = Some(Instant::now());
         Some(Ended::Failed(failed))
@@ -82,7 +84,8 @@ mod tests {
         }
     }
 
-    /// The copy's threads have only just been started again then: it follows, and is not connected.
+    /// Right after a comparison, the replication threads have just been restarted and the replica is not
+    /// connected yet.
     #[tokio::test]
     async fn what_has_ended_counts_whatever_is_seen_afterwards() {
         let mut verifying = Verifying::default();
@@ -95,7 +98,7 @@ mod tests {
         verifying.on((7, 1));
         assert!(!verifying.due());
         verifying.on((7, 2));
-        assert!(verifying.due() && verifying.outcome.is_none(), "it has begun to follow anew");
+        assert!(verifying.due() && verifying.outcome.is_none(), "restarting replication must discard the result");
         verifying.begin(async { Ok(vec!["tevent".to_owned(), "tagent".to_owned()]) });
         ends(&verifying).await;
         assert!(
