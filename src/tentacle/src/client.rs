@@ -1,4 +1,5 @@
-//! Sends and fetches files, as `tentacle_client` does. Any refusal is an error.
+//! Tentacle client: sends and fetches files like Pandora FMS's `tentacle_client`. Any rejection by the server
+//! is an error.
 
 use crate::protocol::{digest, file_name};
 use crate::tls;
@@ -12,68 +13,68 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// Whether and how to use TLS.
+/// TLS mode of the connection.
 #[derive(Clone, Debug)]
 pub enum Tls {
-    /// Plain.
+    /// Plaintext.
     Off,
-    /// TLS, the server is not verified.
+    /// TLS without verification of the server's certificate.
     Unverified,
-    /// TLS, the server's chain and name are verified against this CA (PEM).
+    /// TLS, with the server's certificate chain and name verified against this CA file (PEM).
     Verified(PathBuf),
 }
 
-/// What to do.
+/// Client settings.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// `host:port`.
+    /// Server address as `host:port`.
     pub address: String,
-    /// TLS.
+    /// TLS mode.
     pub tls: Tls,
-    /// Password of the server, if it has one.
+    /// Server password, if the server requires one.
     pub password: Option<String>,
-    /// Longest silence of the server.
+    /// Maximum time to wait for data from the server.
     pub idle: Duration,
-    /// Largest file fetched.
+    /// Maximum size of a fetched file, in bytes.
     pub size: u64,
 }
 
-/// Why a transfer failed.
+/// Error of a file transfer.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// A local file.
-    #[error("cannot use the file {0}")]
+    /// A local file could not be read or written.
+    #[error("cannot access the file {0}")]
     File(PathBuf, #[source] io::Error),
-    /// Its name.
-    #[error("{0} has no name that the protocol allows; rename it")]
+    /// The protocol does not allow this file name.
+    #[error("the Tentacle protocol does not allow the file name of {0}; rename the file")]
     Name(PathBuf),
-    /// The connection.
-    #[error("connection with {0} failed; check address, port and TLS")]
+    /// The connection failed or timed out.
+    #[error("connection to {0} failed; check the address, port and TLS settings")]
     Connection(String, #[source] io::Error),
-    /// The server said no.
-    #[error("the server refused {what}: {reply}")]
+    /// The server rejected a request.
+    #[error("the server rejected {what}: {reply}")]
     Refused {
-        /// What was asked.
+        /// The rejected item: a file name or the password.
         what: String,
-        /// What it said; empty = it closed.
+        /// The server's reply; empty if the server closed the connection.
         reply: String,
     },
-    /// The server said no to some files; the others were sent.
-    #[error("{refused} of {all} files were refused, the others were sent: {list}")]
+    /// The server rejected some files; the others were sent.
+    #[error("{refused} of {all} files were rejected and the others were sent: {list}")]
     Some {
-        /// How many.
+        /// Number of rejected files.
         refused: usize,
-        /// Of how many.
+        /// Total number of files.
         all: usize,
-        /// Names and replies.
+        /// Names of the rejected files, each with the server's reply.
         list: String,
     },
-    /// TLS files.
+    /// The TLS files could not be loaded.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
 
-/// Sends files in order. One that the server refuses does not keep the others back.
+/// Sends files in order. A rejected file does not prevent the remaining ones from being sent.
 pub async fn send(config: &ClientConfig, files: &[PathBuf]) -> Result<(), ClientError> {
     let mut contents = Vec::new();
     for path in files {
@@ -88,7 +89,8 @@ pub async fn send(config: &ClientConfig, files: &[PathBuf]) -> Result<(), Client
     send_contents(config, &contents).await
 }
 
-/// Sends contents under their names, in order. One that the server refuses does not keep the others back.
+/// Sends in-memory contents under the given names, in order. A rejected file does not prevent the remaining
+/// ones from being sent.
 pub async fn send_contents(config: &ClientConfig, files: &[(String, Vec<u8>)]) -> Result<(), ClientError> {
     let mut peer = connect(config).await?;
     let mut refused = Vec::new();
@@ -108,7 +110,7 @@ pub async fn send_contents(config: &ClientConfig, files: &[(String, Vec<u8>)]) -
     }
 }
 
-/// Fetches files by name into a folder; stops at the first failure.
+/// Fetches files by name into a directory. Stops at the first failure.
 pub async fn fetch(
     config: &ClientConfig,
     names: &[String],
@@ -122,7 +124,8 @@ pub async fn fetch(
         let size = reply.strip_prefix("RECV SIZE ").and_then(|size| size.parse().ok());
         let refused = || ClientError::Refused { what: name.clone(), reply: reply.clone() };
         let size: u64 = size.filter(|size| *size <= config.size).ok_or_else(refused)?;
-        // The original breaks off when it has nothing to write: an empty file is there without asking for it.
+        // Pandora FMS's server aborts the session when it has nothing to write, so create an empty file
+        // without requesting its content.
         peer.say(if size == 0 { b"RECV ERR\n" } else { b"RECV OK\n" }).await?;
         let content = peer.bytes(size).await?;
         let path = into.join(name);
@@ -179,7 +182,8 @@ impl Peer<'_> {
         said.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|e| self.failed(e))
     }
 
-    /// One file; what the server said when it refused it. A server that closes takes nothing more.
+    /// Sends one file and returns the server's reply if the file was rejected. A closed connection is an
+    /// error, because no further file can be sent.
     async fn send(&mut self, name: &str, content: &[u8]) -> Result<Option<String>, ClientError> {
         for part in [format!("SEND <{name}> SIZE {}\n", content.len()).as_bytes(), content] {
             self.say(part).await?;
@@ -208,7 +212,8 @@ impl Peer<'_> {
             match timeout(self.config.idle, self.stream.read_u8()).await {
                 Ok(Ok(b'\n')) => break,
                 Ok(Ok(byte)) => line.push(byte),
-                // The original closes without a word, and without TLS's closing message.
+                // Pandora FMS's server closes the connection without a reply and without a TLS
+                // `close_notify`.
                 Ok(Err(e)) if e.kind() == io::ErrorKind::UnexpectedEof => break,
                 Ok(Err(e)) => return Err(self.failed(e)),
                 Err(_) => return Err(self.failed(io::ErrorKind::TimedOut.into())),

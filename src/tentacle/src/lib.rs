@@ -1,7 +1,9 @@
-//! Tentacle, the transfer protocol of the agents: session, server, client, and the spool that keeps accepted files.
+//! Tentacle, the agents' file transfer protocol: session state machine, server, client, and the spool that
+//! stores accepted files.
 //!
-//! Invariant: nothing here knows XML, SQL, Raft or monitoring rules. Which shard a file belongs to is asked of the
-//! caller; who owns a shard comes from the watch stream. What a peer sends is bounded in size and time.
+//! Invariant: this crate knows nothing about XML, SQL, Raft or monitoring rules. The caller maps file names
+//! to shards, and shard ownership comes from the watch stream. All input from peers is bounded in size and
+//! time.
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,5 @@
-//! Between nodes: one request, one reply, each a length, a line of JSON and content, over TLS with pinned keys.
+//! Node-to-node request/reply protocol over TLS with pinned keys. Each message consists of a length prefix, a
+//! line of JSON, and optional content.
 
 use crate::spool::{EntryId, Header, Intake, LARGE, SpoolError, Stored};
 use crate::tls::NodeKey;
@@ -17,53 +18,55 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Version of the messages.
+/// Version of the message format.
 const VERSION: u32 = 1;
-/// Largest message.
+/// Maximum message size in bytes.
 const MESSAGE_BYTES: usize = 32 << 20;
-/// Its length comes first.
+/// Size of the length prefix in bytes.
 const SIZE_BYTES: usize = 4;
-/// So much of its content is written together with its line.
+/// Number of content bytes that are sent in the same write as the JSON line.
 const PIECE: usize = 16 << 10;
-/// Most ids in a list's reply.
+/// Maximum number of IDs in the reply to [`Request::List`].
 const LIST_MAX: usize = 20_000;
-/// Connections to a node, each for one request at a time. They are kept: a new one costs more than a file. All nodes
-/// together must stay below what one takes (`PEER_CONNECTIONS`).
+/// Maximum number of connections to one node; each carries one request at a time. Connections are pooled
+/// because opening one costs more than sending a file. The total from all nodes must stay below the
+/// receiver's limit (`MAX_PEER_CONNECTIONS`).
 const CONNECTIONS: usize = 32;
 
-/// What a node asks of another.
+/// Request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
-    /// Keep this; the content follows.
+    /// Store a replica; its content follows.
     Put(Header),
-    /// Keep these; so many bytes of each follow, in their order. Not known to version 0.1.0.
+    /// Store several replicas; their contents follow in order, with the given lengths. Not supported by
+    /// version 0.1.0.
     PutAll(Vec<(Header, usize)>),
-    /// These are committed.
+    /// Delete these entries, which have been committed.
     Delete(Vec<(u16, EntryId)>),
-    /// What is there of these shards, after that place?
+    /// List the entries of `shards`, starting after the position `after`.
     List { shards: Vec<u16>, after: Option<(u16, EntryId)> },
-    /// Give me this.
+    /// Return this entry.
     Fetch(u16, EntryId),
-    /// From now on this connection is your judge's: a source delivers to him.
+    /// Connect this stream to the receiving node's data server, so that a source can deliver readings to it.
     Judge,
 }
 
-/// What it gets.
+/// Reply to a [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reply {
-    /// It stands here; false: it had been committed here already.
+    /// The replica is stored. `false` means that the entry had already been committed on this node.
     Kept(bool),
-    /// For each copy of a group, in its order.
+    /// One reply per replica of a batch, in request order.
     Each(Vec<Reply>),
     Deleted,
-    /// Sorted; true: there is more.
+    /// Sorted entry IDs, and whether more are available.
     Listed(Vec<(u16, EntryId)>, bool),
-    /// The content follows.
+    /// The requested entry; its content follows.
     Content(Header),
     Gone,
-    /// He listens.
+    /// The stream is now connected to the data server.
     Judge,
     Refused(String),
 }
@@ -74,7 +77,7 @@ struct Message<T> {
     body: T,
 }
 
-/// Answers a request that brings nothing; blocks on the disk.
+/// Handles a request that carries no content. Blocks on disk I/O.
 pub(crate) fn serve(intake: &Intake, request: Request) -> (Reply, Vec<u8>) {
     let spool = intake.spool();
     let done = match request {
@@ -88,7 +91,7 @@ pub(crate) fn serve(intake: &Intake, request: Request) -> (Reply, Vec<u8>) {
             None => (Reply::Gone, Vec::new()),
         }),
         Request::Put(_) | Request::PutAll(_) | Request::Judge => {
-            Ok((Reply::Refused("this is answered elsewhere".to_owned()), Vec::new()))
+            Ok((Reply::Refused("this request type is handled elsewhere".to_owned()), Vec::new()))
         }
     };
     done.unwrap_or_else(|error| (Reply::Refused(error.to_string()), Vec::new()))
@@ -112,7 +115,8 @@ fn list(
     Ok((Reply::Listed(ids, false), Vec::new()))
 }
 
-/// In one piece, but for the rest of large content: each write costs a TLS record, and a packet.
+/// Writes a message with a single write, except for the remainder of large content, because each write costs
+/// a TLS record and a packet.
 pub(crate) async fn write<T: Serialize>(
     stream: &mut (impl AsyncWrite + Unpin),
     body: T,
@@ -137,7 +141,7 @@ pub(crate) async fn read<T: DeserializeOwned>(
     let size = stream.read_u32().await? as usize;
     let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
     if size > MESSAGE_BYTES {
-        return Err(invalid("a message from another node is too large"));
+        return Err(invalid("message from another node is too large"));
     }
     let mut bytes = Vec::with_capacity(size.min(LARGE));
     stream.take(size as u64).read_to_end(&mut bytes).await?;
@@ -145,15 +149,15 @@ pub(crate) async fn read<T: DeserializeOwned>(
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let end =
-        bytes.iter().position(|&byte| byte == b'\n').ok_or_else(|| invalid("a message without its line"))?;
+        bytes.iter().position(|&byte| byte == b'\n').ok_or_else(|| invalid("message has no header line"))?;
     let message: Message<T> = serde_json::from_slice(&bytes[..end])?;
     if message.version != VERSION {
-        return Err(invalid("a message of another version; update the older node"));
+        return Err(invalid("unsupported message version; update the older node"));
     }
     Ok((message.body, bytes.split_off(end + 1)))
 }
 
-/// Connections to one node.
+/// Connection pool for one node.
 #[derive(Debug)]
 struct Way {
     idle: Vec<TlsStream<TcpStream>>,
@@ -166,11 +170,11 @@ impl Default for Way {
     }
 }
 
-/// Connections to the other nodes.
+/// Client for the spool ports of the other nodes.
 #[derive(Debug)]
 pub(crate) struct Peers {
     key: NodeKey,
-    /// By node, its address and its pin.
+    /// Connection pools, keyed by node ID and by the node's address and key pin.
     ways: Mutex<HashMap<(NodeId, String), Way>>,
 }
 
@@ -179,7 +183,7 @@ impl Peers {
         Peers { key, ways: Mutex::default() }
     }
 
-    /// One request within a time.
+    /// Sends one request and waits up to `time_limit` for the reply.
     pub(crate) async fn ask(
         &self,
         id: NodeId,
@@ -207,7 +211,8 @@ impl Peers {
         let _turn = turns.acquire().await.map_err(io::Error::other)?;
         let kept = self.ways().get_mut(&place).and_then(|way| way.idle.pop());
         if let Some(mut stream) = kept {
-            // Closed meanwhile by the other side? Every request is safe to repeat.
+            // The peer may have closed the pooled connection. All requests are idempotent, so retry on a new
+            // one.
             if let Ok(reply) = exchange(&mut stream, request, content).await {
                 self.keep(&place, stream);
                 return Ok(reply);
@@ -219,7 +224,7 @@ impl Peers {
         Ok(reply)
     }
 
-    /// A new connection to the node's spool port.
+    /// Opens a new connection to the node's spool port.
     pub(crate) async fn connect(&self, node: &Node) -> io::Result<TlsStream<TcpStream>> {
         let tcp = TcpStream::connect(&node.spool_address).await?;
         tcp.set_nodelay(true)?;

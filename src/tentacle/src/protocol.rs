@@ -1,8 +1,10 @@
-//! One session of the protocol, server side, without input or output: bytes and time go in, actions come out.
+//! Server side of a Tentacle session as a sans-I/O state machine: it consumes bytes and time, and produces
+//! actions.
 //!
-//! The caller gives every read to [`Session::input`], carries out what [`Session::action`] yields, gives the outcome
-//! of an action that asks for one to [`Session::answer`], and calls [`Session::expire`] at [`Session::deadline`].
-//! The protocol is lock-step: while an answer is owed, the caller reads nothing.
+//! The caller passes every read to [`Session::input`], performs the actions from [`Session::next_action`],
+//! reports the result of each action that requires one to [`Session::complete`], and calls
+//! [`Session::expire`] at [`Session::deadline`]. The protocol is lock-step: the caller must not read while a
+//! result is outstanding.
 
 mod command;
 mod name;
@@ -14,16 +16,16 @@ use md5::{Digest as _, Md5};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Bounds of a session.
+/// Size and time limits of a session.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Largest file taken, bytes.
+    /// Maximum size of an uploaded file, in bytes.
     pub size: u64,
-    /// Longest silence of the peer.
+    /// Maximum time without data from the peer.
     pub idle: Duration,
-    /// Time for a whole command line.
+    /// Maximum time to receive a complete command line.
     pub command: Duration,
-    /// Time for a whole payload.
+    /// Maximum time to receive a complete payload.
     pub transfer: Duration,
 }
 
@@ -31,7 +33,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             size: 2_000_000,
-            // The original's one second times (three retries and the first try).
+            // Pandora FMS's timeout of one second, times four attempts (the first one and three retries).
             idle: Duration::from_secs(4),
             command: Duration::from_secs(20),
             transfer: Duration::from_secs(300),
@@ -39,70 +41,73 @@ impl Default for Limits {
     }
 }
 
-/// A command without its line feed is cut off above this; one that came whole may have twice as much.
+/// Length in bytes at which an unterminated command line ends the session. A line that arrives complete may
+/// be twice as long.
 const COMMAND_BYTES: usize = 1024;
-/// Bytes that may wait while an answer is owed: what a peer sends ahead of its turn.
+/// Maximum number of bytes to buffer when the peer sends ahead while a result is outstanding.
 const AHEAD_BYTES: usize = 64 * 1024;
 
-/// What the caller must do next.
+/// The next step that the caller must perform.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send these bytes.
+    /// Send these bytes to the peer.
     Write(Vec<u8>),
-    /// May this file come? Answer [`Answer::Yes`] or [`Answer::Refused`].
+    /// Decide whether to receive this file. Respond with [`ActionResult::Accepted`] or
+    /// [`ActionResult::Rejected`].
     Offer {
-        /// Its name, valid.
+        /// Validated file name.
         name: String,
-        /// Its size, within limits.
+        /// File size in bytes, within the limit.
         size: u64,
     },
-    /// Keep this file. Answer [`Answer::Yes`] when it is safe, or [`Answer::Refused`].
+    /// Store this file. Respond with [`ActionResult::Accepted`] once it is durable, or with
+    /// [`ActionResult::Rejected`].
     Store {
-        /// Its name, valid.
+        /// Validated file name.
         name: String,
-        /// All of it.
+        /// Complete file content.
         content: Vec<u8>,
     },
-    /// Fetch this file for the peer. Answer [`Answer::Content`] or [`Answer::Missing`].
+    /// Read this file for the peer. Respond with [`ActionResult::Content`] or [`ActionResult::Missing`].
     Fetch {
-        /// Its name, valid.
+        /// Validated file name.
         name: String,
     },
-    /// Close the connection; why is for the log only.
+    /// Close the connection. The reason is only for logging.
     Close(Closed),
 }
 
-/// What came of an action.
+/// Result of an [`Action`].
 #[derive(Debug)]
 pub enum Answer {
-    /// Done.
+    /// The offer was accepted, or the file was stored.
     Yes,
-    /// Not done; the reason goes to the peer in brackets.
+    /// The file was rejected. The reason is sent to the peer in parentheses.
     Refused(&'static str),
-    /// The file asked for.
+    /// Content of the requested file.
     Content(Vec<u8>),
-    /// No such file.
+    /// The requested file does not exist.
     Missing,
 }
 
-/// Why a session ended.
+/// Reason why a session ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Closed {
-    /// The peer said so.
+    /// The peer sent `QUIT`.
     Quit,
-    /// Silence, or too slow.
+    /// The peer was idle or too slow.
     TimeOut,
-    /// Not a command, or one that is not served here.
+    /// The command is invalid or unsupported.
     Unknown(String),
-    /// Line too long.
+    /// The command line is too long.
     TooLong,
-    /// No password or a wrong one.
+    /// The password is missing or wrong.
     Denied,
-    /// The caller answered what was not asked.
+    /// The caller reported a result that does not match the outstanding action.
     Internal,
 }
 
-/// One session.
+/// State machine for one connection.
 #[derive(Debug)]
 pub struct Session {
     limits: Limits,
@@ -116,10 +121,10 @@ pub struct Session {
 
 #[derive(Debug)]
 enum State {
-    /// The password must come first.
+    /// Waiting for the password, which must come first.
     Password,
     Command,
-    /// An [`Action::Offer`] is out.
+    /// Waiting for the result of an [`Action::Offer`].
     Offering {
         name: String,
         size: u64,
@@ -128,11 +133,11 @@ enum State {
         name: String,
         size: u64,
     },
-    /// An [`Action::Store`] is out.
+    /// Waiting for the result of an [`Action::Store`].
     Storing,
-    /// An [`Action::Fetch`] is out.
+    /// Waiting for the result of an [`Action::Fetch`].
     Fetching,
-    /// `RECV SIZE` is out; the peer says `RECV OK` or not.
+    /// `RECV SIZE` has been sent; waiting for the peer to confirm with `RECV OK` or to decline.
     Announced {
         content: Vec<u8>,
     },
@@ -140,7 +145,7 @@ enum State {
 }
 
 impl Session {
-    /// A new session; with a password, the peer must give it first.
+    /// Creates a session. If `password` is set, the peer must authenticate first.
     pub fn new(limits: Limits, password: Option<&str>, now: Instant) -> Session {
         Session {
             limits,
@@ -153,7 +158,7 @@ impl Session {
         }
     }
 
-    /// Takes what one read gave.
+    /// Processes the bytes of one read.
     pub fn input(&mut self, bytes: &[u8], now: Instant) {
         if bytes.is_empty() || matches!(self.state, State::Closed) {
             return;
@@ -166,12 +171,12 @@ impl Session {
         self.advance(now);
     }
 
-    /// The next thing to do.
+    /// Returns the next action to perform, if any.
     pub fn action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }
 
-    /// True when the peer's turn has come: read.
+    /// Returns whether the session is waiting for the peer, so that the caller should read.
     pub fn wants_input(&self) -> bool {
         matches!(
             self.state,
@@ -179,7 +184,7 @@ impl Session {
         )
     }
 
-    /// Takes the outcome of an action.
+    /// Reports the result of the outstanding action.
     pub fn answer(&mut self, answer: Answer, now: Instant) {
         self.last_byte = now;
         self.since = now;
@@ -203,7 +208,8 @@ impl Session {
         self.advance(now);
     }
 
-    /// When [`Session::expire`] is due; none while the caller owes an answer.
+    /// Returns when [`Session::expire`] must be called, or `None` while the result of an action is
+    /// outstanding.
     pub fn deadline(&self) -> Option<Instant> {
         let whole = match self.state {
             State::Payload { .. } => self.limits.transfer,
@@ -213,7 +219,7 @@ impl Session {
         Some((self.last_byte + self.limits.idle).min(self.since + whole))
     }
 
-    /// Ends the session if its deadline has passed.
+    /// Closes the session if its deadline has passed.
     pub fn expire(&mut self, now: Instant) {
         if self.deadline().is_some_and(|deadline| now >= deadline) {
             self.close(Closed::TimeOut);
@@ -238,7 +244,8 @@ impl Session {
                 }
             }
             State::Password | State::Command | State::Announced { .. } => {
-                // The original looks at the last byte of all that came; so a line and more in one piece is no line.
+                // Pandora FMS checks only the last byte received, so a line followed by more data in the same
+                // read does not count as a complete line.
                 match (self.buffer.last(), self.buffer.len()) {
                     (None, _) => {}
                     (Some(b'\n'), ..=2048) => self.line_complete(now),
@@ -262,7 +269,7 @@ impl Session {
         let line = std::mem::take(&mut self.buffer);
         self.since = now;
         let line = line.strip_suffix(b"\n").unwrap_or(&line);
-        // One surplus line feed at the end is tolerated.
+        // Tolerate one extra trailing line feed.
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         match std::mem::replace(&mut self.state, State::Command) {
             State::Password => self.password_given(line),
@@ -302,8 +309,8 @@ impl Session {
                 }
             },
             Command::Quit => self.close(Closed::Quit),
-            // What follows the word is as good as the password.
-            Command::Pass => self.close(Closed::Unknown("PASS, where no password is set".to_owned())),
+            // Do not log the argument: the digest is equivalent to the password.
+            Command::Pass => self.close(Closed::Unknown("received PASS, but no password is configured".to_owned())),
             Command::ZSend | Command::ZRecv | Command::Ls | Command::Mv | Command::Unknown => {
                 let text: String = String::from_utf8_lossy(line).chars().take(80).collect();
                 self.close(Closed::Unknown(text.escape_debug().to_string()));
@@ -322,7 +329,8 @@ impl Session {
     }
 }
 
-/// What `PASS` carries: the MD5 of the raw MD5 of the password, in hex. No nonce: only good inside TLS.
+/// Returns the argument of `PASS`: the hex MD5 of the password's binary MD5. There is no nonce, so it is only
+/// secure over TLS.
 pub fn digest(password: &str) -> String {
     let twice = Md5::digest(Md5::digest(password.as_bytes()));
     twice.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -1,4 +1,5 @@
-//! `elpis tentacle-server`: takes agents' files into the spool, on two disks before the second `SEND OK`.
+//! `elpis tentacle-server`: receives agents' files and writes them to the spool. Each file is on two disks
+//! before the second `SEND OK`.
 
 mod away;
 mod copies;
@@ -34,25 +35,25 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-/// Time for a TLS handshake.
+/// Timeout for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How often the file with the password is looked at.
+/// Interval between reads of the password file.
 const PASSWORD: Duration = Duration::from_secs(1);
-/// How often the spool's journal is looked at.
+/// Interval between cleanups of the spool's journal.
 const TIDY: Duration = Duration::from_millis(500);
-/// A connection between nodes this long without a request is closed.
+/// Idle time after which a connection from another node is closed.
 const PEER_IDLE: Duration = Duration::from_secs(120);
-/// Connections from other nodes at once.
+/// Maximum number of concurrent connections from other nodes.
 const PEER_CONNECTIONS: usize = 2_048;
 
-/// What the server knows of its cluster: from the watch stream (`Link` of elpis-node-api).
+/// The server's view of the cluster, from the watch stream (`Link` in elpis-node-api).
 #[derive(Clone)]
 pub struct Cluster {
-    /// This node.
+    /// ID of this node.
     pub node: NodeId,
-    /// The newest map.
+    /// Latest cluster map.
     pub map: watch::Receiver<Arc<Map>>,
-    /// Cluster time in Unix milliseconds.
+    /// Clock that returns cluster time in Unix milliseconds.
     pub now_ms: Arc<dyn Fn() -> i64 + Send + Sync>,
 }
 
@@ -68,63 +69,66 @@ impl fmt::Debug for Cluster {
     }
 }
 
-/// Certificates towards agents, PEM.
+/// PEM files for TLS connections from agents.
 #[derive(Clone, Debug)]
 pub struct AgentTls {
-    /// The machine's own.
+    /// The machine's default certificate.
     pub cert: PathBuf,
-    /// Its key.
+    /// Private key of `cert`.
     pub key: PathBuf,
-    /// Where the operator's is, when there is one: see [`elpis_tls::given`].
+    /// Location of the custom certificate, which is used if the operator has installed one.
     pub given: Option<PathBuf>,
-    /// With it, agents must show a certificate of this CA.
+    /// If set, agents must present a client certificate issued by this CA.
     pub ca: Option<PathBuf>,
 }
 
-/// Settings of the server.
+/// Server settings.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
-    /// Address for agents.
+    /// Listen address for agents.
     pub listen: SocketAddr,
-    /// Address for other nodes; none = no second copies.
+    /// Listen address for other nodes. `None` disables replication.
     pub spool_listen: Option<SocketAddr>,
-    /// Socket of this node's judge, to whom sources on other nodes deliver through the spool port.
+    /// Socket of the local data server, to which sources on other nodes deliver through the spool port.
     pub judge: Option<PathBuf>,
-    /// Socket to open for this node's sources that deliver to judges of other nodes.
+    /// Socket on which to listen for local sources that deliver to data servers on other nodes.
     pub relay: Option<PathBuf>,
-    /// Key of this node, PEM; made by the node agent.
+    /// This node's private key (PEM), created by the node daemon.
     pub node_key: PathBuf,
-    /// Spool folder.
+    /// Spool directory.
     pub spool: PathBuf,
-    /// Its bounds.
+    /// Size limits of the spool.
     pub spool_limits: Limits,
-    /// Folder for files that are no agent's data (configurations and the like), with the filters' folders in it. None =
-    /// they are neither taken nor given: a name proves nobody, and an agent runs the commands of its configuration.
+    /// Directory for files other than reports, such as agent configurations; it contains the filters'
+    /// directories. With `None`, such files are neither accepted nor served, because a file name does not
+    /// authenticate the sender and an agent runs the commands in its configuration.
     pub files: Option<PathBuf>,
-    /// `regex:folder;…` for them.
+    /// Rules that map those files to subdirectories, as `regex:folder;…`.
     pub filters: String,
-    /// They may be replaced.
+    /// Whether those files may be overwritten.
     pub overwrite: bool,
-    /// Bounds of a session.
+    /// Limits of each session.
     pub session: protocol::Limits,
-    /// Agents at once.
+    /// Maximum number of concurrent agent connections.
     pub connections: usize,
-    /// Password, if any.
+    /// Password that agents must send, if any.
     pub password: Option<String>,
-    /// File with the password, where none is given above. It is followed; without it there is no password.
+    /// File to read the password from if `password` is not set. Changes take effect at run time. If the file
+    /// does not exist, no password is required.
     pub password_file: Option<PathBuf>,
-    /// TLS, if any.
+    /// TLS settings, if TLS is enabled.
     pub tls: Option<AgentTls>,
-    /// Networks (address, prefix length) that may come without TLS.
+    /// Networks (address, prefix length) that may connect without TLS.
     pub plain_from: Vec<(IpAddr, u8)>,
-    /// Who is told of agents that cannot connect: their address, and what to do.
+    /// Receives a notice about each agent that cannot connect, with its address and the remedy.
     pub turned_away: Option<mpsc::Sender<String>>,
     /// Receives the spool's metrics.
     pub progress: Progress,
 }
 
 impl ServerConfig {
-    /// Defaults around a spool folder: plain only from this machine, the original's filters.
+    /// Returns the default settings for a spool directory: plaintext only from loopback addresses, and
+    /// Pandora FMS's default filters.
     pub fn new(listen: SocketAddr, spool: PathBuf, node_key: PathBuf) -> ServerConfig {
         ServerConfig {
             listen,
@@ -150,27 +154,27 @@ impl ServerConfig {
     }
 }
 
-/// Why the server does not run.
+/// Error that prevents the server from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    /// The spool.
+    /// The spool could not be opened.
     #[error(transparent)]
     Spool(#[from] SpoolError),
-    /// TLS.
+    /// The TLS setup failed.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Filters.
+    /// A file filter could not be set up.
     #[error(transparent)]
     Filter(#[from] FilterError),
-    /// A port.
-    #[error("cannot listen on {0}; is another server on it?")]
+    /// A TCP port could not be bound.
+    #[error("cannot listen on {0}; check whether another process is using the port")]
     Listen(SocketAddr, #[source] io::Error),
-    /// The socket for this node's sources.
-    #[error("cannot listen on {}; is its folder this server's own?", _0.display())]
+    /// The relay socket for local sources could not be bound.
+    #[error("cannot listen on {}; check that this service's user owns the directory", _0.display())]
     Relay(PathBuf, #[source] io::Error),
 }
 
-/// Says which shard a file belongs to; `None` = it is no agent's data.
+/// Maps a file name to its shard, or to `None` if the file is not a report.
 pub type ShardOf = Arc<dyn Fn(&str) -> Option<u16> + Send + Sync>;
 
 pub(crate) struct Shared {
@@ -179,11 +183,11 @@ pub(crate) struct Shared {
     cluster: Cluster,
     filters: Filters,
     copies: Copies,
-    /// What agents have to send now.
+    /// The password that agents must currently send.
     password: watch::Receiver<Option<String>>,
 }
 
-/// Runs until told to stop.
+/// Runs the server until `stop` is cancelled.
 pub async fn run(
     config: ServerConfig,
     cluster: Cluster,
@@ -211,7 +215,7 @@ pub async fn run(
             let key = NodeKey::open(&config.node_key)?;
             let acceptor = TlsAcceptor::from(key.acceptor(&cluster)?);
             let listener = bind(address).await?;
-            tracing::info!(%address, "spool port open");
+            tracing::info!(%address, "listening on the spool port");
             let judge = config.judge.clone();
             let host = Host { intake: intake.clone(), copies: Holder::new(intake.clone()), judge };
             tasks.spawn(serve_peers(listener, acceptor, Arc::new(host), tasks.clone(), stop.clone()));
@@ -226,7 +230,7 @@ pub async fn run(
         }
         None => None,
     };
-    tracing::info!(address = %config.listen, tls = acceptor.is_some(), "tentacle server open");
+    tracing::info!(address = %config.listen, tls = acceptor.is_some(), "Tentacle server listening");
     let copies = Copies::new(cluster.clone(), intake.clone(), peers);
     tasks.spawn(tidy(intake.clone(), stop.clone()));
     tasks.spawn(metrics::publish(intake.clone(), cluster.clone(), config.progress.clone(), stop.clone()));
@@ -240,7 +244,8 @@ pub async fn run(
         let (shared, stop) = (shared.clone(), stop.clone());
         async move { shared.copies.keep(&stop).await }
     });
-    // A task, so that a connection begins on the thread that accepted it and wakes no other.
+    // Accept in a spawned task, so that each connection starts on the thread that accepted it and wakes no
+    // other thread.
     let agents = tokio::spawn(serve_agents(listener, acceptor, shared, tasks.clone(), stop));
     if let Err(error) = AbortOnDropHandle::new(agents).await
         && let Ok(panic) = error.try_into_panic()
@@ -249,9 +254,9 @@ pub async fn run(
     }
     tasks.close();
     tasks.wait().await;
-    // The next process may be of a version that knows no journal.
+    // Empty the journal, because the next process may be a version without journal support.
     if let Ok(Err(error)) = tokio::task::spawn_blocking(move || intake.tidy(true)).await {
-        tracing::warn!(%error, "the spool's journal stays for the next start");
+        tracing::warn!(%error, "cannot empty the spool journal; it will be recovered at the next start");
     }
     Ok(())
 }
@@ -282,7 +287,7 @@ async fn serve_agents(
     }
 }
 
-/// Keeps the spool's journal short.
+/// Periodically removes journal segments to keep the journal small.
 async fn tidy(intake: Arc<Intake>, stop: CancellationToken) {
     let mut said = String::new();
     while stop.run_until_cancelled(tokio::time::sleep(TIDY)).await.is_some() {
@@ -293,19 +298,19 @@ async fn tidy(intake: Arc<Intake>, stop: CancellationToken) {
             |done| done.map_or_else(|error| error.to_string(), |()| String::new()),
         );
         if !trouble.is_empty() && trouble != said {
-            tracing::warn!(error = trouble, "the spool's journal grows");
+            tracing::warn!(error = trouble, "cannot clean up the spool journal; it keeps growing");
         }
         said = trouble;
     }
 }
 
-/// What stands in the file; what cannot be read leaves all as it was.
+/// Reads the password from `file`. Returns `current` if the file exists but cannot be read.
 fn read_password(file: &Path, stands: Option<String>) -> Option<String> {
     match std::fs::read_to_string(file) {
         Ok(text) => Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => {
-            tracing::warn!(%error, file = %file.display(), "the password of agents cannot be read");
+            tracing::warn!(%error, file = %file.display(), "cannot read the agent password file");
             stands
         }
     }
@@ -318,7 +323,7 @@ async fn follow_password(file: PathBuf, password: watch::Sender<Option<String>>,
         password.send_if_modified(|stands| {
             let is_other = *stands != now;
             if is_other {
-                tracing::info!(is_asked = now.is_some(), "agents have another password now");
+                tracing::info!(is_asked = now.is_some(), "agent password changed");
                 *stands = now;
             }
             is_other
@@ -330,13 +335,13 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, ServerError> {
     TcpListener::bind(address).await.map_err(|e| ServerError::Listen(address, e))
 }
 
-/// The next connection; `None` = stop.
+/// Accepts the next connection, or returns `None` once `stop` is cancelled.
 async fn accept(listener: &TcpListener, stop: &CancellationToken) -> Option<(TcpStream, SocketAddr)> {
     loop {
         match stop.run_until_cancelled(listener.accept()).await? {
             Ok(accepted) => return Some(accepted),
             Err(error) => {
-                // Out of file descriptors, mostly: some will come back.
+                // Usually the process is out of file descriptors, which is transient.
                 tracing::warn!(%error, "cannot accept a connection");
                 stop.run_until_cancelled(tokio::time::sleep(Duration::from_millis(100))).await?;
             }
@@ -344,20 +349,21 @@ async fn accept(listener: &TcpListener, stop: &CancellationToken) -> Option<(Tcp
     }
 }
 
-/// The same of a local socket.
+/// Like [`accept`], for a Unix socket.
 async fn accept_local(listener: &UnixListener, stop: &CancellationToken) -> Option<UnixStream> {
     loop {
         match stop.run_until_cancelled(listener.accept()).await? {
             Ok((stream, _)) => return Some(stream),
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a server of this node");
+                tracing::warn!(%error, "cannot accept a connection from a local service");
                 stop.run_until_cancelled(tokio::time::sleep(Duration::from_millis(100))).await?;
             }
         }
     }
 }
 
-/// Tells TLS from plain by the first byte: a TLS handshake begins with 0x16, a command never does.
+/// Serves one agent connection. Detects TLS by the first byte: a TLS handshake starts with 0x16, and no
+/// command does.
 async fn agent(
     shared: &Shared,
     acceptor: Option<TlsAcceptor>,
@@ -374,7 +380,7 @@ async fn agent(
     }
     match (first[0] == 0x16, acceptor) {
         (true, Some(acceptor)) => {
-            // Boxed, or each plain connection would carry its kilobytes, too.
+            // Boxed, so that plaintext connections do not carry the several kilobytes of TLS state.
             Box::pin(async {
                 let shaken = timeout(HANDSHAKE, acceptor.accept(stream)).await;
                 let stream = shaken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
@@ -404,11 +410,11 @@ fn holds((network, bits): (IpAddr, u8), peer: IpAddr) -> bool {
     }
 }
 
-/// What other nodes reach here.
+/// State for serving requests from other nodes.
 struct Host {
     intake: Arc<Intake>,
     copies: Holder,
-    /// Socket of this node's judge.
+    /// Socket of the local data server.
     judge: Option<PathBuf>,
 }
 
@@ -426,7 +432,7 @@ async fn serve_peers(
         tasks.spawn(async move {
             let served = stop.run_until_cancelled(serve_peer(stream, acceptor, &host)).await;
             if let Some(Err(error)) = served {
-                tracing::debug!(%address, %error, "connection from another node ended");
+                tracing::debug!(%address, %error, "connection from another node closed");
             }
             drop(slot);
         });

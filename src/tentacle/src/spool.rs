@@ -1,29 +1,38 @@
-//! The spool: accepted files on their way to the database.
+//! The spool: durable queue of accepted files that have not reached the database yet.
 //!
-//! Layout under the spool folder (one file system; owned by the tentacle server, used by the data server):
+//! Layout of the spool directory (a single file system, owned by the Tentacle server and also used by the
+//! data server):
 //!
-//! | path | what | written by |
+//! | path | content | written by |
 //! |---|---|---|
-//! | `journal/` | entries to process, as they came (`journal.rs`, `segment.rs`) | tentacle server |
-//! | `work/<shard>/<id>.entry` | entries to process that are large, or have waited long; the shard in 3 hex digits | tentacle server |
-//! | `done/<segment>` | what became of the journal's entries | both |
-//! | `done/<shard>/<id>.entry` | committed: to be deleted here and on the other holder | data server ([`Spool::done`]) |
-//! | `forward/<shard>/<id>.entry` | belongs to another shard (`<shard>` names the true one) | data server ([`Spool::forward`]) |
-//! | `bad/<name>`, `bad/<name>.reason` | refused files with a JSON reason, bounded, oldest go first | data server ([`Spool::copy_to_bad`]) |
-//! | `readiness` | text: its version, the machine's boot, then a line a shard with the epoch for which all holders were asked | tentacle server |
-//! | `sequence` | upper bound of the receiver's sequence numbers | tentacle server |
-//! | `tmp/` | files being written; emptied when the tentacle server starts | tentacle server |
+//! | `journal/` | pending entries in arrival order (`journal.rs`, `segment.rs`) | Tentacle server |
+//! | `work/<shard>/<id>.entry` | pending entries that are large or old; `<shard>` is 3 hex digits | Tentacle server |
+//! | `done/<segment>` | status log for the entries of a journal segment | both |
+//! | `done/<shard>/<id>.entry` | committed entries, to be deleted here and on the other node | data server ([`Spool::mark_done`]) |
+//! | `forward/<shard>/<id>.entry` | entries that belong to another shard; `<shard>` is the correct one | data server ([`Spool::forward`]) |
+//! | `bad/<name>`, `bad/<name>.reason` | rejected files with a JSON reason; bounded, oldest deleted first | data server ([`Spool::copy_to_bad`]) |
+//! | `readiness` | text: format version, boot ID, then one line per shard with the epoch for which all nodes were queried | Tentacle server |
+//! | `sequence` | upper bound of the receiver's sequence numbers | Tentacle server |
+//! | `tmp/` | files being written; emptied when the Tentacle server starts | Tentacle server |
 //!
-//! `<id>` is `<receive ms>-<receiver>-<sequence>`, 16 hex digits each, so names sort in acceptance order. An entry is
-//! one line of JSON ([`Header`] and a checksum), a line feed, then the content. A file is seen under its name only when it is
-//! whole and on the disk.
+//! `<id>` is `<receive ms>-<receiver>-<sequence>`, with 16 hex digits each, so names sort in acceptance
+//! order. An entry consists of one line of JSON ([`Header`] and a checksum), a line feed, and the content. A
+//! file appears under its final name only when it is complete and on disk.
 //!
-//! **How a data server uses it.** Owner of shard `s` with epoch `e` (watch stream): wait until
-//! [`Spool::readiness`] has `(s, e)`; the tentacle server of this node writes that once every live node has handed over its
-//! entries of the shard. Then, again and again: [`Tail::look`] and [`Spool::files`]`(s)` (sorted), [`Spool::read`], process, commit
-//! (with `header.key` in `treport_done`), then [`Spool::done`] (after [`Spool::copy_to_bad`] if it is refused); or [`Spool::forward`] when the
-//! agent's name maps to another shard, at most once (`header.forwarded` is then set: process it all the same).
-//! The same file may come twice, under two ids: the key tells. All calls block on the disk: use a blocking thread.
+//! # Use by the data server
+//!
+//! When the watch stream makes the node the owner of shard `s` in epoch `e`, wait until [`Spool::readiness`]
+//! contains `(s, e)`. The local Tentacle server writes that once it has fetched the shard's entries from
+//! every live node.
+//!
+//! Then repeat: find entries with [`Tail::poll`] and [`Spool::files`]`(s)` (sorted), read each with
+//! [`Spool::read`], process it, commit it (with `header.key` in `treport_done`), and call
+//! [`Spool::mark_done`], preceded by [`Spool::copy_to_bad`] if the file is rejected. If the agent's name maps
+//! to another shard, call [`Spool::forward`] instead. An entry is forwarded at most once: if
+//! `header.forwarded` is set, process it regardless.
+//!
+//! The same file may appear twice under different IDs; use the report key to deduplicate. All calls block on
+//! disk I/O, so use a blocking thread.
 
 mod bad;
 mod disk;
@@ -53,63 +62,64 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Version of an entry's header.
+/// Format version of an entry's header.
 pub const VERSION: u32 = 1;
 const READINESS: &str = "readiness";
 const READINESS_VERSION: &str = "1";
-/// Readers that do not know this line leave it out.
+/// Prefix of the boot ID line in the readiness file. Older readers ignore this line.
 const READINESS_BOOT: &str = "boot ";
 
-/// Bounds of a spool.
+/// Size limits of a spool.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Bytes of content that waits; above it nothing is accepted.
+    /// Maximum total content size of pending entries, in bytes. Files that would exceed it are rejected.
     pub bytes: u64,
-    /// Entries that wait.
+    /// Maximum number of pending entries.
     pub entries: u64,
-    /// Files kept in `bad` (reasons not counted).
+    /// Maximum number of files in `bad`, not counting the reason files.
     pub bad_files: usize,
-    /// Bytes kept in `bad`.
+    /// Maximum total size of the files in `bad`, in bytes.
     pub bad_bytes: u64,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        // A day of 10,000 agents is about 3 million files; an hour without a database must fit with room to spare.
+        // 10,000 agents send about 3 million files a day. A database outage of one hour must fit with a wide
+        // margin.
         Limits { bytes: 8 << 30, entries: 2_000_000, bad_files: 1_000, bad_bytes: 256 << 20 }
     }
 }
 
-/// Why the spool could not do what was asked.
+/// Error of a spool operation.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SpoolError {
-    /// The disk said no.
-    #[error("the spool cannot {action} {path}; check the disk and the folder's owner")]
+    /// A file system operation failed.
+    #[error("the spool cannot {action} {path}; check the disk and the directory's owner")]
     Io {
-        /// What was being done.
+        /// The operation that failed, as a verb.
         action: &'static str,
-        /// To which file.
+        /// The affected path.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: Arc<io::Error>,
     },
-    /// The spool's own bounds or the disk are reached.
-    #[error("the spool is full ({0}); it drains when the data server commits again")]
+    /// The spool has reached one of its limits, or the disk is full.
+    #[error("the spool is full ({0}); it will drain when the data server resumes committing")]
     Full(&'static str),
-    /// An entry of that name with other content is waiting.
-    #[error("another file named {0} is waiting in the spool")]
+    /// An entry with the same name but different content is pending.
+    #[error("a different file named {0} is already pending in the spool")]
     Exists(String),
-    /// An entry that cannot be trusted.
-    #[error("spool entry {path} is damaged: {why}; move it away and let the sender send again")]
+    /// An entry is corrupt.
+    #[error("spool entry {path} is corrupt: {why}; move it out of the spool and have the sender resend it")]
     Damaged {
-        /// Which one.
+        /// Path of the entry.
         path: PathBuf,
-        /// What is wrong with it.
+        /// Description of the corruption.
         why: String,
     },
-    /// It was forwarded once already.
-    #[error("spool entry {0} was forwarded before; it is processed where it is")]
+    /// The entry has already been forwarded once.
+    #[error("spool entry {0} has already been forwarded once and must be processed in its current shard")]
     ForwardedTwice(EntryId),
 }
 
@@ -117,29 +127,30 @@ impl SpoolError {
     fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
         match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                SpoolError::Full("no room on the disk")
+                SpoolError::Full("no space left on the disk")
             }
             _ => SpoolError::Io { action, path: path.to_owned(), source: Arc::new(source) },
         }
     }
 
-    /// True when the entry is not there any more: somebody else was faster, which is no fault.
+    /// Returns whether the entry no longer exists. This is benign: another thread or process moved or deleted
+    /// it first.
     pub fn is_gone(&self) -> bool {
         matches!(self, SpoolError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 }
 
-/// Handle on the folders; cheap to clone. Two processes may hold one on the same folder.
+/// Handle to a spool directory. It is cheap to clone, and two processes may open the same directory.
 #[derive(Clone, Debug)]
 pub struct Spool {
     root: PathBuf,
     limits: Limits,
-    /// The folder `work`, whose times say that something has come.
+    /// The `work` directory, whose modification time signals new entries.
     work: Arc<File>,
 }
 
 impl Spool {
-    /// Opens the spool, making its folders where missing.
+    /// Opens the spool, creating any missing directories.
     pub fn open(root: impl Into<PathBuf>, limits: Limits) -> Result<Spool, SpoolError> {
         let root = root.into();
         for folder in ["work", "done", "forward", "bad", "tmp"] {
@@ -150,23 +161,25 @@ impl Spool {
         Ok(Spool { root, limits, work })
     }
 
-    /// The folder it stands in.
+    /// Returns the spool directory.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Bounds it was opened with.
+    /// Returns the limits that the spool was opened with.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// Entries to process of a shard, in acceptance order. Reads the whole journal: a [`Tail`] does not.
+    /// Returns a shard's pending entries in acceptance order. Reads the whole journal; use a [`Tail`] for
+    /// incremental reads.
     pub fn entries(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
         let records = self.records(|one, fate| one == shard && fate.is_none())?;
         self.with_files(shard, records)
     }
 
-    /// Entries of the journal, and those with files. One that gets a file just now may be in both.
+    /// Merges journal entries with the shard's entry files. An entry that is being moved to its own file may
+    /// be in both lists and is returned once.
     fn with_files(&self, shard: u16, mut entries: Vec<Entry>) -> Result<Vec<Entry>, SpoolError> {
         entries.extend(self.files(shard)?);
         entries.sort_by_key(|entry| entry.id);
@@ -174,17 +187,17 @@ impl Spool {
         Ok(entries)
     }
 
-    /// Those of them that have a file of their own.
+    /// Returns those of a shard's pending entries that have their own file.
     pub fn files(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
         list(&self.shard_folder("work", shard), shard)
     }
 
-    /// Follows the journal.
+    /// Returns an incremental reader of the journal.
     pub fn tail(&self) -> Tail {
         Tail::new(self.clone())
     }
 
-    /// Entries of the journal, by their shard and what became of them.
+    /// Returns the journal entries whose shard and status match the predicate.
     fn records(&self, is_wanted: impl Fn(u16, Option<Fate>) -> bool) -> Result<Vec<Entry>, SpoolError> {
         let mut found = Vec::new();
         for name in segment::names(&self.root)? {
@@ -202,7 +215,7 @@ impl Spool {
         Ok(found)
     }
 
-    /// Shards that have had entries here; some may be empty by now.
+    /// Returns the shards that have had entries in this spool. Some may be empty by now.
     pub fn shards(&self) -> Result<Vec<u16>, SpoolError> {
         let mut shards = self.shards_in("work")?;
         shards.extend(self.records(|_, _| true)?.iter().map(|entry| entry.shard));
@@ -211,38 +224,38 @@ impl Spool {
         Ok(shards)
     }
 
-    /// Shards that have had files here.
+    /// Returns the shards that have had entry files in `work`.
     pub(crate) fn shards_of_files(&self) -> Result<Vec<u16>, SpoolError> {
         self.shards_in("work")
     }
 
-    /// True when some entry of the shard waits.
+    /// Returns whether the shard has any pending entry.
     pub fn has_work(&self, shard: u16) -> bool {
         self.entries(shard).is_ok_and(|entries| !entries.is_empty())
     }
 
-    /// Changes when an entry comes into `work`, to whatever shard; the clock of a folder is coarse, so one that has just
-    /// changed may change again without saying so.
+    /// Returns a timestamp that changes when an entry is added to `work` for any shard. Directory timestamps
+    /// are coarse, so a second change shortly after the first may leave it unchanged.
     pub fn news(&self) -> Option<SystemTime> {
         changed(&self.root.join("work"))
     }
 
-    /// The same of one shard.
+    /// Like [`work_modified`](Self::work_modified), for one shard.
     pub fn news_of(&self, shard: u16) -> Option<SystemTime> {
         changed(&self.shard_folder("work", shard))
     }
 
-    /// Header and content, checked for damage.
+    /// Reads an entry's header and content, and verifies its checksum.
     pub fn read(&self, entry: &Entry) -> Result<Stored, SpoolError> {
         entry.read()
     }
 
-    /// Its samples are committed: the tentacle server deletes both copies.
+    /// Marks an entry as committed, so that the Tentacle server deletes it on both nodes.
     pub fn done(&self, entry: &Entry) -> Result<(), SpoolError> {
         self.done_all(std::slice::from_ref(entry))
     }
 
-    /// The same of many. Tries all of them; the first fault is returned.
+    /// Marks several entries as committed. Attempts all of them and returns the first error.
     pub fn done_all(&self, entries: &[Entry]) -> Result<(), SpoolError> {
         let (mut outcome, mut files) = (Ok(()), Vec::new());
         for part in entries.chunk_by(|one, other| one.segment() == other.segment()) {
@@ -252,7 +265,8 @@ impl Spool {
             };
             let noted: Vec<_> = part.iter().map(|entry| (entry.shard, entry.id)).collect();
             outcome = outcome.and(segment.note(Fate::Done, &noted));
-            // Before the segment went, the last notes were read. After that, its entries are files.
+            // The Tentacle server reads the status log one last time when it deletes a segment. From then on,
+            // the segment's entries are files and must be moved.
             if segment.is_gone() {
                 files.extend(noted.into_iter().map(|(shard, id)| self.entry(shard, id)));
             }
@@ -266,12 +280,14 @@ impl Spool {
         outcome
     }
 
-    /// Where the entry lies, now that its segment is gone.
+    /// Returns the new location of a journal entry whose segment has been deleted, or `None` if the entry has
+    /// not moved.
     pub fn moved(&self, entry: &Entry) -> Option<Entry> {
         entry.segment().is_some_and(|segment| segment.is_gone()).then(|| self.entry(entry.shard, entry.id))
     }
 
-    /// The agent's name maps to `shard`: hands the entry to the tentacle server, which puts it at the true owner.
+    /// Passes an entry whose agent name maps to `shard` to the Tentacle server, which sends it to that
+    /// shard's owner.
     pub fn forward(&self, entry: &Entry, shard: u16) -> Result<(), SpoolError> {
         if self.read(entry)?.header.forwarded {
             return Err(SpoolError::ForwardedTwice(entry.id));
@@ -282,15 +298,16 @@ impl Spool {
         segment.note(Fate::Forwarded, &[(entry.shard, entry.id)])
     }
 
-    /// Shards of which every live node has handed over its entries, with the epoch of that ownership. What is not there, or
-    /// cannot be read, is not ready yet.
+    /// Returns the shards whose entries have been fetched from every live node, each with its ownership
+    /// epoch. If the readiness file is missing or unreadable, no shard is ready.
     pub fn readiness(&self) -> HashMap<u16, u64> {
         let text = fs::read_to_string(self.root.join(READINESS)).unwrap_or_default();
         let mut lines = text.lines();
         if lines.next() != Some(READINESS_VERSION) {
             return HashMap::new();
         }
-        // Before the tentacle server has looked at the journal, entries may be damaged by a power cut.
+        // After a reboot, entries may be corrupt from a power failure until the Tentacle server has recovered
+        // the journal.
         let boot = text.lines().find_map(|line| line.strip_prefix(READINESS_BOOT));
         if boot.is_some_and(|boot| boot != journal::this_boot()) {
             return HashMap::new();
@@ -302,54 +319,57 @@ impl Spool {
         lines.filter_map(mark).collect()
     }
 
-    /// Tentacle server: the data server may work on these shards in these epochs, and on no others. One file for all: a node
-    /// that takes two thousand shards over has other things to do than to write as many files.
+    /// Publishes the only shards and epochs that the data server may process. Called by the Tentacle server.
+    /// All shards share one file, because writing a file per shard would slow down a takeover of 2,000
+    /// shards.
     pub fn set_readiness(&self, marks: &HashMap<u16, u64>) -> Result<(), SpoolError> {
         let mut text = format!("{READINESS_VERSION}\n{READINESS_BOOT}{}\n", journal::this_boot());
         for (shard, epoch) in marks {
             text.push_str(&format!("{} {epoch}\n", hex(*shard)));
         }
-        // Not synced: after a crash the question is asked again, which is what is wanted.
+        // Not synced: after a crash, the other nodes should be queried again anyway.
         let (target, temp) = (self.root.join(READINESS), self.root.join("tmp").join(READINESS));
         fs::write(&temp, text).map_err(|e| SpoolError::io("write", &temp, e))?;
         fs::rename(&temp, &target).map_err(|e| SpoolError::io("rename", &target, e))
     }
 
-    /// Tentacle server: entries the data server has committed.
+    /// Returns the entries that the data server has committed, for the Tentacle server to delete.
     pub fn handed_done(&self) -> Result<Vec<Entry>, SpoolError> {
         let mut done = self.records(|_, fate| fate == Some(Fate::Done))?;
         done.extend(self.new_done(&mut Quiet::default())?);
         Ok(done)
     }
 
-    /// Those that have a file of their own, again and again: leaves out folders that were empty and have not changed.
+    /// Returns the committed entries that have their own file. Meant for polling: skips directories that were
+    /// empty and have not changed.
     pub fn new_done(&self, quiet: &mut Quiet) -> Result<Vec<Entry>, SpoolError> {
         self.all_in("done", quiet)
     }
 
-    /// Tentacle server: entries that belong to another shard; `shard` of each is the true one.
+    /// Returns the entries that the Tentacle server must forward. The `shard` of each is the destination
+    /// shard.
     pub fn handed_forward(&self) -> Result<Vec<Entry>, SpoolError> {
         self.new_forward(&mut Quiet::default())
     }
 
-    /// As [`new_done`](Self::new_done): each of them has a file.
+    /// Like [`scan_done`](Self::scan_done), for entries to forward. These always have their own file.
     pub fn new_forward(&self, quiet: &mut Quiet) -> Result<Vec<Entry>, SpoolError> {
         self.all_in("forward", quiet)
     }
 
-    /// True when the entry has been committed here and its other copy is still to be deleted.
+    /// Returns whether the entry has been committed on this node and its replica has yet to be deleted.
     pub fn is_done(&self, shard: u16, id: EntryId) -> bool {
         self.file("done", shard, id).path().exists()
             || self.handed_done().is_ok_and(|done| done.iter().any(|entry| entry.id == id))
     }
 
-    /// True when the entry waits here.
+    /// Returns whether the entry is pending on this node.
     pub fn has(&self, shard: u16, id: EntryId) -> bool {
         self.entry(shard, id).path().exists()
             || self.entries(shard).is_ok_and(|entries| entries.iter().any(|entry| entry.id == id))
     }
 
-    /// The entry as it would stand in `work`.
+    /// Returns a handle to the entry's location in `work`, whether or not the file exists.
     pub fn entry(&self, shard: u16, id: EntryId) -> Entry {
         self.file("work", shard, id)
     }
@@ -358,7 +378,7 @@ impl Spool {
         Entry { id, shard, place: Place::File(self.shard_folder(folder, shard).join(id.file_name())) }
     }
 
-    /// Puts an entry as it is, durably; again = no harm.
+    /// Durably writes an entry with the given header to its own file. Idempotent.
     pub fn put(&self, header: &Header, content: &[u8]) -> Result<Entry, SpoolError> {
         let entry = self.entry(header.shard, header.id());
         self.write_file(entry.path(), &entry::encode(header, content)?, true)?;
@@ -366,15 +386,16 @@ impl Spool {
         Ok(entry)
     }
 
-    /// Tells the data server that entries have come.
+    /// Signals to the data server that there are new entries.
     fn tell(&self) {
-        // After them: who looks in between looks again. They stand without it, too, and are found later.
+        // The timestamp is updated after the entries are written, so a scan in between is repeated. If the
+        // update fails, the entries are still stored and a later scan finds them.
         if let Err(error) = touch(&self.work) {
-            tracing::warn!(%error, "the data server is not told of new files");
+            tracing::warn!(%error, "cannot notify the data server of new files");
         }
     }
 
-    /// Deletes an entry wherever it stands; not there = done.
+    /// Deletes an entry, whether it is in the journal or has its own file. A missing entry is not an error.
     pub fn delete(&self, entry: &Entry) -> Result<(), SpoolError> {
         match entry.segment() {
             Some(segment) => segment.note(Fate::Deleted, &[(entry.shard, entry.id)]),
@@ -384,7 +405,7 @@ impl Spool {
 
     fn hand_over(&self, entry: &Entry, folder: &str, shard: u16) -> Result<(), SpoolError> {
         let target = self.file(folder, shard, entry.id);
-        // Not synced: if the rename is lost, the entry is processed again and its key is found.
+        // Not synced: if the rename is lost, the entry is processed again and deduplicated by its report key.
         let moved = match fs::rename(entry.path(), target.path()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 make_folder(&self.shard_folder(folder, shard))?;
@@ -392,7 +413,7 @@ impl Spool {
             }
             moved => moved,
         };
-        moved.map_err(|e| SpoolError::io("hand over", entry.path(), e))
+        moved.map_err(|e| SpoolError::io("move", entry.path(), e))
     }
 
     fn shard_folder(&self, folder: &str, shard: u16) -> PathBuf {
@@ -422,12 +443,13 @@ impl Spool {
         Ok(all)
     }
 
-    /// Temp file, then its name. `synced`: when this returns, it is on the disk.
+    /// Writes a temporary file and renames it to `target`. If `synced` is set, the file is on disk when this
+    /// returns.
     fn write_file(&self, target: &Path, bytes: &[u8], synced: bool) -> Result<(), SpoolError> {
         let (temp, folder) = (self.temp(target), target.parent().unwrap_or(&self.root));
         let renamed = |()| fs::rename(&temp, target).map_err(|e| SpoolError::io("rename", target, e));
         let written = write(&temp, bytes, synced).and_then(renamed).or_else(|error| match error.is_gone() {
-            // The first one in its folder.
+            // This is the first file in its directory.
             true => make_folder(folder).and_then(|()| renamed(())),
             false => Err(error),
         });
@@ -437,10 +459,11 @@ impl Spool {
         written.and_then(|()| if synced { sync_folder(folder) } else { Ok(()) })
     }
 
-    /// A name in `tmp` that nobody else has.
+    /// Returns a unique path in `tmp`.
     fn temp(&self, target: &Path) -> PathBuf {
         let name = target.file_name().and_then(|name| name.to_str()).unwrap_or("file");
-        // Both processes write here (entries and bad files): the pid keeps their temp names apart, the counter the threads'.
+        // Both processes write here (entries and bad files). The PID makes names unique across processes, and
+        // the counter across threads.
         let number = TEMP.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let short: String = name.chars().rev().take(40).collect();
         self.root.join("tmp").join(format!("{}-{number}-{short}", std::process::id()))

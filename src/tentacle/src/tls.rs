@@ -1,4 +1,4 @@
-//! TLS towards other nodes, with pinned keys; and of the sending program.
+//! TLS configurations: between nodes (with pinned keys) and for the Tentacle client.
 
 use crate::server::Cluster;
 use elpis_tls::{TlsError, Verifier, carrying, client, crypto, file_error};
@@ -7,7 +7,8 @@ use rustls::{ClientConfig, Error, ServerConfig};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Of the sending program: with a CA the server is verified, without one it is not (as the original does).
+/// Returns the TLS configuration for the Tentacle client. As in Pandora FMS, the server is verified only if a
+/// CA is given.
 pub(crate) fn sender(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
     match ca {
         Some(ca) => client::known_by(ca),
@@ -15,7 +16,7 @@ pub(crate) fn sender(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
     }
 }
 
-/// This node's key towards other nodes.
+/// This node's identity for TLS connections between nodes.
 #[derive(Debug)]
 pub(crate) struct NodeKey {
     certificate: CertificateDer<'static>,
@@ -23,7 +24,7 @@ pub(crate) struct NodeKey {
 }
 
 impl NodeKey {
-    /// From `node.key`, which the node agent made.
+    /// Loads the key from `node.key`, which the node daemon creates.
     pub(crate) fn open(path: &Path) -> Result<NodeKey, TlsError> {
         let pem = std::fs::read_to_string(path).map_err(|e| file_error(path, &e))?;
         let pair = rcgen::KeyPair::from_pem(&pem).map_err(|e| file_error(path, &e))?;
@@ -31,12 +32,12 @@ impl NodeKey {
         Ok(NodeKey { certificate, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialize_der())) })
     }
 
-    /// To a node with this pin and no other.
+    /// Returns a client configuration that accepts only the node with the key pin `spki`.
     pub(crate) fn towards(&self, spki: &str) -> Result<Arc<ClientConfig>, TlsError> {
         let wanted = spki.to_owned();
         let verifier = Verifier::by_key(move |pin| match pin == wanted {
             true => Ok(()),
-            false => Err(Error::General("another key than the node's".into())),
+            false => Err(Error::General("the peer's key does not match the node's pinned key".into())),
         });
         let config = ClientConfig::builder_with_provider(crypto())
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -46,13 +47,13 @@ impl NodeKey {
         Ok(Arc::new(config))
     }
 
-    /// For nodes of the map.
+    /// Returns a server configuration that accepts only nodes in the cluster map.
     pub(crate) fn acceptor(&self, cluster: &Cluster) -> Result<Arc<ServerConfig>, TlsError> {
         let cluster = cluster.clone();
         let members =
             Verifier::by_key(move |pin| match cluster.map().nodes.values().any(|node| node.spki == pin) {
                 true => Ok(()),
-                false => Err(Error::General("no node of this cluster has that key".into())),
+                false => Err(Error::General("the peer's key does not belong to any node of this cluster".into())),
             });
         let config = ServerConfig::builder_with_provider(crypto())
             .with_protocol_versions(&[&rustls::version::TLS13])?

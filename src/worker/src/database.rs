@@ -1,4 +1,4 @@
-//! The way to the database: follows the map from one primary to the next.
+//! The worker's database connection, which follows the cluster map from one primary to the next.
 
 use crate::trouble::Trouble;
 use elpis_node_api::Link;
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Pause before the database is tried again.
+/// Delay before reconnecting after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -38,11 +38,12 @@ impl Database {
                 }
             }
         };
-        // Boxed: a future of the database's depth lives as long as the process.
+        // Boxed, because the database future is large and lives as long as the process.
         Database { store, _follows: AbortOnDropHandle::new(tokio::spawn(Box::pin(work))) }
     }
 
-    /// `None` until the first connection. From then on it is the same one, which follows by itself.
+    /// Returns a receiver for the store, which is `None` until the first connection. After that, it is always
+    /// the same store, which switches to a new primary automatically.
     pub(crate) fn store(&self) -> watch::Receiver<Option<Store>> {
         self.store.clone()
     }
@@ -56,7 +57,7 @@ async fn reach(
 ) -> Result<(), StoreError> {
     let store = to.borrow().clone();
     match store {
-        // A switch that failed halfway has the new epoch already.
+        // A switch that failed halfway has already set the new epoch.
         Some(store) if store.epoch() >= endpoint.epoch => store.ping().await,
         Some(store) => store.switch(endpoint).await,
         None => {

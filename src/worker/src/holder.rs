@@ -1,4 +1,5 @@
-//! A job that this node has: waits until it is due, runs it, writes down how it went. Until it is told to end.
+//! Runs a job that is assigned to this node: waits until it is due, runs it and records the result, until
+//! cancelled.
 
 use crate::next::{Next, next};
 use crate::trouble::Trouble;
@@ -13,12 +14,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-/// How often it looks whether somebody asks for a run.
+/// Interval between checks for a due or manually requested run.
 const LOOK: Duration = Duration::from_secs(2);
-/// Pause before the database is asked again.
+/// Delay before retrying a database operation.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// A job under way.
+/// Handle to the task of a [`JobRunner`].
 pub(crate) struct Held {
     epoch: u64,
     end: CancellationToken,
@@ -26,7 +27,8 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// Tells it to end unless the job is wanted in this epoch. False once it has ended.
+    /// Cancels the task unless `assigned_epoch` is the epoch that it was started in. Returns `false` once the
+    /// task has finished.
     pub(crate) fn goes_on(&self, wanted: Option<u64>) -> bool {
         if wanted != Some(self.epoch) {
             self.end.cancel();
@@ -34,18 +36,18 @@ impl Held {
         !self.task.is_finished()
     }
 
-    /// Ends it, and waits until it has.
+    /// Cancels the task and waits for it to finish.
     pub(crate) async fn end(self) {
         self.end.cancel();
         if let Err(error) = self.task.await {
-            tracing::error!(%error, "the keeper of a job failed");
+            tracing::error!(%error, "job runner failed");
         }
     }
 }
 
 pub(crate) struct Holder {
     pub(crate) job: Arc<dyn Job>,
-    /// With the job's epoch.
+    /// The fenced writer, whose session is the job's epoch.
     pub(crate) writer: Writer,
     pub(crate) link: Link,
     pub(crate) store: watch::Receiver<Option<Store>>,
@@ -58,12 +60,12 @@ impl Holder {
         let told = end.clone();
         let work = async move {
             let (name, runs) = (self.job.name(), TaskTracker::new());
-            tracing::info!(job = name, epoch, "this node has the job");
-            // Boxed: a future of the database's depth.
+            tracing::info!(job = name, epoch, "job assigned to this node");
+            // Boxed, because the database future is large.
             told.run_until_cancelled(Box::pin(self.work(&runs))).await;
             ended(&runs).await;
             self.trouble.set(name, None);
-            tracing::info!(job = name, epoch, "this node has the job no more");
+            tracing::info!(job = name, epoch, "job stopped on this node");
         };
         Held { epoch, end, task: tokio::spawn(work) }
     }
@@ -72,10 +74,10 @@ impl Holder {
         self.link.cluster_now_ms().div_euclid(1000)
     }
 
-    /// May be dropped at any moment.
+    /// Runs the job on its schedule. Cancel-safe: the future may be dropped at any time.
     async fn work(&self, runs: &TaskTracker) {
         let mut stores = self.store.clone();
-        // Without a sender the worker is about to end.
+        // The sender is only dropped when the worker shuts down.
         let Ok(Some(store)) = stores.wait_for(Option::is_some).await.map(|store| store.clone()) else {
             return;
         };
@@ -98,7 +100,7 @@ impl Holder {
         }
     }
 
-    /// One run from begin to end, written down.
+    /// Performs one run and records its start and result.
     async fn run(&self, store: &Store, asked: bool, runs: &TaskTracker) {
         let now = self.now();
         self.surely(|| store.begin_job(&self.writer, now)).await;
@@ -108,29 +110,29 @@ impl Holder {
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (job, epoch) = (self.job.name(), self.writer.session);
         match &result {
-            Ok(done) => tracing::info!(job, epoch, took_ms, %done, "the job is done"),
-            Err(why) => tracing::warn!(job, epoch, took_ms, %why, "the job failed; it is tried again"),
+            Ok(done) => tracing::info!(job, epoch, took_ms, %done, "job finished"),
+            Err(why) => tracing::warn!(job, epoch, took_ms, %why, "job failed and will be retried"),
         }
         self.surely(|| store.end_job(&self.writer, took_ms, &result)).await;
     }
 
-    /// In a task of its own, so that a panic or the limit ends nothing else.
+    /// Executes the job in its own task, so that a panic or timeout affects nothing else.
     async fn carry_out(&self, run: Run, runs: &TaskTracker) -> Result<String, String> {
         let (job, limit) = (self.job.clone(), self.job.needs().limit);
         let task = runs.spawn(async move { job.run(run).await.map_err(|error| error.to_string()) });
         match timeout(limit, AbortOnDropHandle::new(task)).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => {
-                Err("it ended by a panic, a fault of this program; the worker's log says where".to_owned())
+                Err("the job panicked, which is a bug in Elpis; see the worker's log for details".to_owned())
             }
             Err(_) => {
                 ended(runs).await;
-                Err(format!("it took longer than {} s and was ended", limit.as_secs_f32()))
+                Err(format!("the job timed out after {} s", limit.as_secs_f32()))
             }
         }
     }
 
-    /// Asks the database until it has done it: everything that is asked here may be done twice.
+    /// Retries a database operation until it succeeds. The operation must be idempotent.
     async fn surely<T, F>(&self, work: impl Fn() -> F) -> T
     where
         F: Future<Output = Result<T, CommitError>>,
@@ -141,7 +143,8 @@ impl Holder {
                     self.trouble.set(self.job.name(), None);
                     return done;
                 }
-                // The job is another node's by now, or the lease is over: the map or the lease says so in a moment.
+                // The job has moved to another node or the lease has expired. This task will be cancelled as
+                // soon as the map or the lease reflects that.
                 Err(CommitError::Fenced | CommitError::NoLease) => {}
                 Err(error) => self.trouble.set(self.job.name(), Some(error.to_string())),
             }
@@ -150,7 +153,7 @@ impl Holder {
     }
 }
 
-/// Waits until a run that was dropped has ended: nothing of it goes on beside the next one.
+/// Waits until a cancelled run has terminated, so that it cannot overlap with the next one.
 async fn ended(runs: &TaskTracker) {
     runs.close();
     runs.wait().await;

@@ -1,4 +1,4 @@
-//! All jobs, one a file.
+//! The cluster-wide jobs, one per module.
 
 mod alerts;
 mod backup;
@@ -13,7 +13,8 @@ use crate::Job;
 use elpis_command_runner::Runner;
 use std::sync::Arc;
 
-/// What `elpis worker` runs. `runner`: who runs commands of alerts on this node; `None` = nobody.
+/// Returns the jobs that `elpis worker` runs. `runner` executes alert commands on this node, and is `None` if
+/// that is not available.
 pub fn all(runner: Option<Runner>) -> Vec<Arc<dyn Job>> {
     let mut jobs: Vec<Arc<dyn Job>> = vec![
         Arc::new(alerts::Alerts(runner.clone())),

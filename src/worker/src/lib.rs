@@ -1,15 +1,15 @@
-//! What runs once in the cluster, such as the purge of old rows.
+//! Cluster-wide jobs that run on one node at a time, such as the purge of old rows.
 //!
-//! ```text
-//! map: which jobs are this node's ─┐
-//! lease: until when ───────────────┼─► a task for each job ─► next (pure): run, or wait until ─► Job::run
-//! tjob: last run, asked for ───────┘                                                             under the job's fence
-//! ```
+//! Three inputs control a job: the cluster map (which jobs are assigned to this node), the lease (until when
+//! they may run), and `tjob` (the last run and any manual request). Each assigned job has a task that asks
+//! `schedule.rs` (pure) whether to run or wait, and calls [`Job::run`] under the job's fence.
 //!
-//! A new job is a file in `jobs`, a line in [`jobs::all`], and its name in the leader's list
-//! (`elpis_cluster_core::leader::JOBS`), unless it shares another job's [`Job::assignment`]. Raft names a node for each job and raises the job's epoch when it names another
-//! one. The first thing that a new holder writes is the fence row with that epoch: what the old one writes later is
-//! refused.
+//! To add a job, add a file in `jobs` and a line in [`jobs::all`]. Also add its name to the leader's list
+//! (`JOBS` in the `leader` module of `elpis_cluster_core`), unless it shares another job's
+//! [`Job::assignment`].
+//!
+//! Raft assigns each job to a node, and increments the job's epoch when it reassigns the job. The new node
+//! first writes that epoch to the fence row, so any later write by the previous node is rejected.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -36,15 +36,15 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use trouble::Trouble;
 
-/// How often it looks whether the lease runs.
+/// Interval between checks of whether the lease is valid.
 const LOOK: Duration = Duration::from_millis(100);
-/// A main loop that does not come round for this long is hung.
+/// The main loop counts as hung if it makes no progress for this long.
 const STALL: Duration = Duration::from_secs(5);
 
-/// Runs those of these jobs that the cluster gives to this node, until told to stop.
+/// Runs those of `jobs` that the cluster assigns to this node, until `stop` is cancelled.
 ///
 /// # Errors
-/// When the node agent does not answer, and when another process takes this one's place.
+/// If the node daemon does not respond, or another process registers as this node's worker.
 pub async fn run(socket: &Path, jobs: Vec<Arc<dyn Job>>, stop: CancellationToken) -> Result<(), LinkError> {
     let Some(link) = stop.run_until_cancelled(Link::connect(socket, Role::Worker)).await else {
         return Ok(());
@@ -53,7 +53,7 @@ pub async fn run(socket: &Path, jobs: Vec<Arc<dyn Job>>, stop: CancellationToken
     let progress = link.progress();
     progress.expect_bumps(STALL);
     let trouble = Arc::new(Trouble::new(progress.clone()));
-    // One beside, for what is written about each of them.
+    // Each job needs one extra connection to record its runs.
     let connections = jobs.iter().map(|job| job.needs().connections + 1).sum();
     let database = Database::follow(link.clone(), trouble.clone(), connections);
     let mut node_tasks = JoinSet::new();
@@ -70,12 +70,12 @@ pub async fn run(socket: &Path, jobs: Vec<Arc<dyn Job>>, stop: CancellationToken
             Some(_) => map.work(link.welcome().node).collect(),
             None => BTreeMap::new(),
         };
-        // One that is told to end may take a moment. It is not begun anew before that.
+        // A cancelled job may take a moment to stop. It is not restarted until it has.
         let epoch_of =
             |name: &str| wanted.get(jobs.iter().find(|job| job.name() == name)?.assignment()).copied();
         held.retain(|name, one| one.goes_on(epoch_of(name)));
         let unknown = wanted.keys().find(|name| jobs.iter().all(|job| job.name() != **name));
-        let text = |name: &&str| format!("this program is too old to know the job {name}; update this node");
+        let text = |name: &&str| format!("this version of Elpis does not support the job {name}; update this node");
         trouble.set("jobs", unknown.map(text));
         for job in &jobs {
             if let (Some(epoch), false) = (wanted.get(job.assignment()), held.contains_key(job.name())) {
@@ -92,7 +92,7 @@ pub async fn run(socket: &Path, jobs: Vec<Arc<dyn Job>>, stop: CancellationToken
         tokio::select! {
             () = stop.cancelled() => break false,
             () = link.superseded() => break true,
-            // The worker exits and is restarted, rather than run on without its outage notifier.
+            // Exit and be restarted, rather than keep running without the outage notifier.
             Some(Err(error)) = node_tasks.join_next() => if let Ok(panic) = error.try_into_panic() {
                 std::panic::resume_unwind(panic);
             },

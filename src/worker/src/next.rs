@@ -1,35 +1,36 @@
-//! When a job runs next. PURE; times are Unix seconds of the cluster.
+//! Decides when a job runs next. Pure; times are cluster time in Unix seconds.
 
 use elpis_store::{JobRow, JobState};
 
-/// Nothing runs earlier after a takeover: the holder before may still be letting go.
+/// Minimum delay after a takeover, in seconds, because the previous node may still be stopping the job.
 const LET_GO_S: i64 = 2;
 
-/// When a job runs.
+/// A job's schedule.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
-    /// From start to start.
+    /// Seconds from the start of one run to the start of the next.
     pub every_s: i64,
-    /// From the end of a run that failed to the next one.
+    /// Seconds from the end of a failed run to the retry.
     pub again_s: i64,
-    /// Pause after a takeover, unless an operator asks for a run.
+    /// Seconds to wait after a takeover, unless an operator requests a run.
     pub settle_s: i64,
 }
 
-/// What to do now.
+/// The next step for a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     Run,
     WaitUntil(i64),
 }
 
-/// `since`: when this node got the job; `last`: what is known of it, with the run that an operator may have asked for.
+/// Returns whether to run the job now or wait. `assigned_at` is when this node got the job, and `last` is the
+/// job's row, with its last run and any manual request.
 pub(crate) fn next(now: i64, since: i64, schedule: &Schedule, last: &JobRow) -> Next {
-    // Both are cut to whole seconds: it ended up to one later.
+    // Both values are truncated to whole seconds, so the run may have ended up to a second later.
     let ended = last.started + i64::try_from(last.took_ms / 1000).unwrap_or(0) + 1;
     let due = match last.state {
         _ if last.asked != 0 => since + LET_GO_S,
-        // By a clock that was wrong: it would never be due.
+        // The last start was recorded with a wrong clock, so the job would never become due.
         _ if last.started > now + schedule.every_s => since + schedule.settle_s.max(LET_GO_S),
         state => {
             let due = match state {
@@ -52,22 +53,22 @@ mod tests {
     #[test]
     fn a_job_runs_when_it_is_due_or_asked_for() {
         let schedule = Schedule { every_s: 3600, again_s: 60, settle_s: 30 };
-        // (what, now, since, state, started, took in seconds, asked) -> next
+        // (case, now, assigned at, state, started, duration in seconds, requested at, expected step)
         let cases = [
-            ("new, just taken", 1000, 1000, New, 0, 0, 0, WaitUntil(1030)),
+            ("new, just assigned", 1000, 1000, New, 0, 0, 0, WaitUntil(1030)),
             ("new", 1030, 1000, New, 0, 0, 0, Run),
             ("done", 9000, 1000, Done, 8000, 500, 0, WaitUntil(11_600)),
             ("due", 11_600, 1000, Done, 8000, 500, 0, Run),
-            ("longer than its period", 13_000, 1000, Done, 8000, 4000, 0, Run),
+            ("ran longer than its interval", 13_000, 1000, Done, 8000, 4000, 0, Run),
             ("overdue at a takeover", 20_000, 19_990, Done, 8000, 5, 0, WaitUntil(20_020)),
             ("failed", 8550, 1000, Failed, 8000, 500, 0, WaitUntil(8561)),
             ("failed a while ago", 8561, 1000, Failed, 8000, 500, 0, Run),
-            ("ended midway", 8010, 8005, Running, 8000, 0, 0, WaitUntil(8061)),
-            ("asked for", 9000, 1000, Done, 8999, 1, 8999, Run),
-            ("asked for right after a takeover", 9000, 9000, Done, 8000, 1, 8999, WaitUntil(9002)),
-            ("asked for after a failure", 8001, 1000, Failed, 8000, 0, 8001, Run),
-            ("by a clock that was ahead by a year", 9000, 1000, Done, 31_545_000, 1, 0, Run),
-            ("by a clock that was a little ahead", 9000, 1000, Done, 9002, 1, 0, WaitUntil(12_602)),
+            ("interrupted", 8010, 8005, Running, 8000, 0, 0, WaitUntil(8061)),
+            ("requested", 9000, 1000, Done, 8999, 1, 8999, Run),
+            ("requested right after a takeover", 9000, 9000, Done, 8000, 1, 8999, WaitUntil(9002)),
+            ("requested after a failure", 8001, 1000, Failed, 8000, 0, 8001, Run),
+            ("started with a clock that was a year ahead", 9000, 1000, Done, 31_545_000, 1, 0, Run),
+            ("started with a clock that was slightly ahead", 9000, 1000, Done, 9002, 1, 0, WaitUntil(12_602)),
         ];
         for (what, now, since, state, started, took_s, asked, expected) in cases {
             let last = JobRow { state, started, took_ms: took_s * 1000, asked, ..JobRow::default() };

@@ -1,4 +1,5 @@
-//! What keeps this node from doing its jobs. The leader gives them to another one when it lasts.
+//! Tracks errors that prevent this node from running jobs. If one persists, the master reassigns the jobs to
+//! another node.
 
 use elpis_node_api::Progress;
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ impl Trouble {
         Trouble { progress, held: Mutex::default() }
     }
 
-    /// What is wrong with this part; `None` = nothing.
+    /// Sets the current error of a component, or clears it with `None`.
     pub(crate) fn set(&self, part: &'static str, why: Option<String>) {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         if held.get(part) == why.as_ref() {
@@ -23,11 +24,11 @@ impl Trouble {
         }
         match why {
             Some(why) => {
-                tracing::warn!(part, %why, "jobs cannot run here");
+                tracing::warn!(part, %why, "cannot run jobs on this node");
                 held.insert(part, why);
             }
             None => {
-                tracing::info!(part, "jobs can run here again");
+                tracing::info!(part, "jobs can run on this node again");
                 held.remove(part);
             }
         }

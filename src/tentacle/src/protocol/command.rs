@@ -1,38 +1,40 @@
-//! The words of a command line.
+//! Parser for Tentacle command lines.
 
-/// A command line taken apart. What is known of the protocol but not served here has its own variant, for the log.
+/// A parsed command line. Commands that are part of the protocol but unsupported have their own variants for
+/// logging.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Command<'a> {
     /// `SEND <name> SIZE n`.
     Send {
-        /// Name, unchecked.
+        /// File name, not yet validated.
         name: &'a [u8],
-        /// Size; more digits than fit are the largest number.
+        /// File size in bytes; saturates at `u64::MAX`.
         size: u64,
     },
     /// `RECV <name>`.
     Recv {
-        /// Name, unchecked.
+        /// File name, not yet validated.
         name: &'a [u8],
     },
     /// `QUIT`.
     Quit,
-    /// `PASS …` where none is expected.
+    /// `PASS …` when no password is expected.
     Pass,
-    /// Compressed sending; not served.
+    /// Compressed upload (unsupported).
     ZSend,
-    /// Compressed receiving; not served.
+    /// Compressed download (unsupported).
     ZRecv,
-    /// Listing; not served.
+    /// Directory listing (unsupported).
     Ls,
-    /// Moving; not served.
+    /// File move (unsupported).
     Mv,
-    /// Anything else.
+    /// Any other line.
     Unknown,
 }
 
 impl<'a> Command<'a> {
-    /// Takes a line apart, without its line feed. Upper case, one blank where one belongs, nothing after the end.
+    /// Parses a line without its line feed. Keywords must be upper case and separated by exactly one space,
+    /// with no trailing characters.
     pub fn parse(line: &'a [u8]) -> Command<'a> {
         if line == b"QUIT" {
             return Command::Quit;

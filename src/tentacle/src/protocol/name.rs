@@ -1,9 +1,10 @@
-//! Which names a file may have.
+//! Validation of file names.
 
-/// Longest name in bytes: `.reason` is added to it in the spool, and a file system takes 255.
+/// Maximum name length in bytes. File systems allow 255, and the spool may append `.reason`.
 const NAME_BYTES: usize = 240;
 
-/// A valid name as text, `None` when it is none. Names are bytes to the peers: what is not UTF-8 is read as Latin-1.
+/// Decodes a file name, or returns `None` if it is invalid. Peers treat names as bytes, so a name that is not
+/// UTF-8 is decoded as Latin-1.
 pub fn file_name(bytes: &[u8]) -> Option<String> {
     let name = match std::str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),
@@ -12,8 +13,9 @@ pub fn file_name(bytes: &[u8]) -> Option<String> {
     valid_name(&name).then_some(name)
 }
 
-/// The original's fifteen forbidden characters, and what no file may sensibly be called: nothing, `.`, `..`, control
-/// characters, blanks at the ends, a bar at the end (shells and old readers give it a meaning).
+/// Returns whether `name` is allowed. Rejects the 15 characters that Pandora FMS forbids, as well as the
+/// empty name, `.`, `..`, control characters, leading or trailing spaces, and a trailing `|` (which is
+/// special to shells and legacy readers).
 pub fn valid_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= NAME_BYTES

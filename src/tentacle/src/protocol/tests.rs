@@ -2,7 +2,8 @@ use super::*;
 use proptest::prelude::*;
 use rstest::rstest;
 
-/// A server with a tiny store; returns all it wrote, "|" between messages, "FIN" at the end when it closed.
+/// Runs a session against a small in-memory store. Returns the server's output (messages separated by "|",
+/// ending in "FIN" if it closed the connection) and the stored files.
 fn talk(
     password: Option<&str>,
     files: &[(&str, &str)],

@@ -1,4 +1,4 @@
-//! Agents that cannot get in: whoever looks after them is told, with the address and what to do.
+//! Reports agents that cannot connect to the operator, with their address and the remedy.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -8,19 +8,19 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// The same address is told again after this time.
+/// Minimum interval between notices about the same address.
 const AGAIN: Duration = Duration::from_secs(3600);
-/// Addresses remembered: as many are told in that time.
+/// Maximum number of tracked addresses, and therefore of notices per interval.
 const MOST: usize = 50;
 
-/// Why a connection was not taken.
+/// Reason why a connection was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TurnedAway {
-    /// Without TLS, from a network that needs it.
+    /// Plaintext from a network that must use TLS.
     Plain,
-    /// With TLS, which this server does not offer.
+    /// TLS, although it is not enabled on this server.
     Tls,
-    /// With nothing newer than TLS 1.1, or with ciphers that are as old.
+    /// TLS 1.1 or older, or equally outdated cipher suites.
     Outdated,
 }
 
@@ -28,11 +28,13 @@ impl fmt::Display for TurnedAway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             TurnedAway::Plain => {
-                "sends without TLS: set `server_ssl 1` for its agent, or add its network to the setting `plain`"
+                "connects without TLS: set `server_ssl 1` in the agent's configuration, or add its \
+                 network to the `plain` setting"
             }
-            TurnedAway::Tls => "sends with TLS, which this server does not offer: start it with --tls",
+            TurnedAway::Tls => "connects with TLS, which is not enabled on this server: start the server with --tls",
             TurnedAway::Outdated => {
-                "speaks no TLS 1.2 or newer: update the OpenSSL that its agent uses, or let it send without TLS"
+                "does not support TLS 1.2 or newer: update the agent's OpenSSL, or allow it to connect \
+                 without TLS"
             }
         })
     }
@@ -46,14 +48,14 @@ impl From<TurnedAway> for io::Error {
     }
 }
 
-/// What a failed connection says of its client.
+/// Returns the rejection reason behind a connection error, if there is one.
 fn reason(error: &io::Error) -> Option<TurnedAway> {
     let inner = error.get_ref()?;
     let outdated = matches!(inner.downcast_ref::<rustls::Error>(), Some(rustls::Error::PeerIncompatible(_)));
     inner.downcast_ref::<TurnedAway>().copied().or_else(|| outdated.then_some(TurnedAway::Outdated))
 }
 
-/// Tells each address once an hour.
+/// Reports each rejected address at most once an hour.
 #[derive(Debug)]
 pub(super) struct Notices {
     to: Option<mpsc::Sender<String>>,
@@ -65,7 +67,8 @@ impl Notices {
         Notices { to, told: Mutex::default() }
     }
 
-    /// `true` = this failure is told.
+    /// Reports a failed connection if it is a rejection and within the rate limit. Returns whether it was
+    /// reported.
     pub(super) fn take(&self, peer: IpAddr, error: &io::Error) -> bool {
         let Some(why) = reason(error) else { return false };
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
@@ -75,9 +78,9 @@ impl Notices {
         }
         told.insert(peer, Instant::now());
         let peer = peer.to_canonical();
-        tracing::warn!(%peer, "an agent cannot connect: it {why}");
+        tracing::warn!(%peer, "agent connection rejected: the client {why}");
         if let Some(to) = &self.to {
-            // Nobody takes them: the log has it.
+            // If the channel is full or closed, the notice is still in the log.
             let _ = to.try_send(format!("{peer} {why}"));
         }
         true

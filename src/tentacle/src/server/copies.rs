@@ -1,4 +1,5 @@
-//! Two copies of every accepted file, and the way of each to the shard's owner.
+//! Spool replication: stores every accepted file on two nodes and makes sure that it reaches the shard's
+//! owner.
 
 use super::Cluster;
 use super::groups::Groups;
@@ -13,13 +14,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-/// Time for a question to another node.
+/// Timeout for a request to another node.
 const ASK: Duration = Duration::from_secs(5);
-/// Pause between rounds of keeping.
+/// Interval between reconciliation rounds.
 const ROUND: Duration = Duration::from_millis(500);
-/// An entry of the journal that has waited for so long may not be at its owner.
+/// Age after which a pending journal entry may be missing on its owner and is sent again.
 const LATE: Duration = Duration::from_secs(2);
-/// Shards in one question, deletions in one order.
+/// Maximum number of shards per list request, and of entries per delete request.
 const BATCH: usize = 512;
 
 pub(super) struct Copies {
@@ -31,7 +32,7 @@ pub(super) struct Copies {
     local_only: AtomicU64,
 }
 
-/// A file on its way in.
+/// A received file that has not been written to the spool yet.
 struct File {
     name: String,
     content: Arc<Vec<u8>>,
@@ -45,27 +46,28 @@ impl File {
     }
 }
 
-/// What a round remembers for the next.
+/// State carried from one reconciliation round to the next.
 #[derive(Default)]
 struct Memory {
     ready: HashMap<u16, u64>,
-    /// The data server does not know all of it yet.
+    /// Whether `ready` has changes that have not been published to the data server yet.
     untold: bool,
-    /// Entries known to stand at the owner.
+    /// Entries with their own file that are known to be stored on the owner.
     delivered: HashMap<u16, (Owner, HashSet<EntryId>)>,
-    /// The same of the journal's entries.
+    /// Journal entries that are known to be stored on the owner.
     late: HashMap<(u16, EntryId), Owner>,
-    /// Where the next look finds nothing new: committed entries, those of other shards, those of other owners.
+    /// Directories that need no new scan: of committed entries, of entries to forward to another shard, and
+    /// of entries owned by other nodes.
     done: Quiet,
     forward: Quiet,
     work: Quiet,
 }
 
-/// What became of an entry that was put at its owner.
+/// Result of sending an entry to its owner.
 enum Handed {
-    /// It waits there.
+    /// The entry is pending on the owner.
     Kept,
-    /// It was committed.
+    /// The entry has already been committed.
     Over,
     Refused,
 }
@@ -80,7 +82,7 @@ impl Copies {
         Copies { cluster, intake, accepted, peers, groups, local_only: AtomicU64::new(0) }
     }
 
-    /// Accepts a file here and on a second node. False = here only.
+    /// Stores a file on this node and on a second one. Returns `false` if it is stored on this node only.
     pub(super) async fn accept(
         &self,
         name: String,
@@ -92,7 +94,7 @@ impl Copies {
         let is_large = content.len() >= LARGE;
         let accepted =
             self.accepted.take(File { name, content: content.clone(), shard, now_ms }, is_large).await?;
-        // A file that was known may have lost its second copy's race the first time: put again, it is no harm.
+        // A known file may have failed to replicate the first time. Replication is idempotent, so repeat it.
         let (Accepted::New(header) | Accepted::Known(header)) = accepted;
         let copied = self.second_copy(&header, &content).await;
         if !copied && others(&self.cluster.map(), self.cluster.node).next().is_some() {
@@ -101,13 +103,14 @@ impl Copies {
                 name = header.name,
                 shard,
                 count,
-                "file accepted on this node only: no other node took it"
+                "file stored on this node only: no other node accepted a replica"
             );
         }
         Ok(copied)
     }
 
-    /// At the owner, or where it is us or does not take it, on the next live node by rendezvous hash.
+    /// Stores a replica on the shard's owner or, if that is this node or it fails, on the next live node in
+    /// rendezvous hash order. Returns whether a node stored it.
     async fn second_copy(&self, header: &Header, content: &Arc<Vec<u8>>) -> bool {
         let Some(groups) = &self.groups else { return false };
         let map = self.cluster.map();
@@ -115,19 +118,19 @@ impl Copies {
             let Some(node) = map.nodes.get(&id) else { continue };
             match groups.put(id, node, header, content).await {
                 Ok(()) => return true,
-                Err(error) => tracing::info!(node = id, %error, "copy not taken"),
+                Err(error) => tracing::info!(node = id, %error, "node did not accept a replica"),
             }
         }
         false
     }
 
-    /// Rounds of keeping, until told to stop.
+    /// Runs reconciliation rounds until `stop` is cancelled.
     pub(super) async fn keep(&self, stop: &CancellationToken) {
         let mut memory = Memory::default();
         let mut changes = self.cluster.map.clone();
         loop {
             if let Some(Err(error)) = stop.run_until_cancelled(self.round(&mut memory)).await {
-                tracing::warn!(%error, "spool round failed");
+                tracing::warn!(%error, "spool reconciliation failed");
             }
             let wait = async {
                 tokio::select! {
@@ -143,7 +146,7 @@ impl Copies {
 
     async fn round(&self, memory: &mut Memory) -> Result<(), SpoolError> {
         let map = self.cluster.map();
-        // Where that fails for want of room, the rest makes some.
+        // Continue after an error: if the takeover failed for lack of space, the remaining steps free some.
         let taken_over = self.take_over(&map, memory).await;
         self.delete_done(&map, memory).await?;
         self.forward(&map, memory).await?;
@@ -151,7 +154,8 @@ impl Copies {
         taken_over
     }
 
-    /// Newly owned shards: every live node hands over what it holds; then the data server may start.
+    /// Fetches the entries of newly owned shards from every live node, then marks the shards as ready for the
+    /// data server.
     async fn take_over(&self, map: &Map, memory: &mut Memory) -> Result<(), SpoolError> {
         let owned: BTreeMap<u16, u64> = shards(map)
             .filter(|(_, owner)| owner.node == self.cluster.node)
@@ -168,7 +172,7 @@ impl Copies {
         for shards in new.chunks(BATCH) {
             for (id, node) in others(map, self.cluster.node) {
                 if let Err(error) = self.collect(id, node, shards).await {
-                    tracing::info!(node = id, %error, "take-over waits for a node's entries");
+                    tracing::info!(node = id, %error, "shard takeover is waiting for entries from another node");
                     return Ok(());
                 }
             }
@@ -193,7 +197,7 @@ impl Copies {
         loop {
             let request = Request::List { shards: shards.to_vec(), after };
             let (Reply::Listed(items, more), _) = self.ask(id, node, &request, &[], ASK).await? else {
-                return Err(io::Error::other("it did not list"));
+                return Err(io::Error::other("unexpected reply to a list request"));
             };
             for (shard, entry) in &items {
                 if self.intake.stands(*shard, *entry) {
@@ -205,7 +209,7 @@ impl Copies {
                         taken.map_err(io::Error::other)?;
                     }
                     (Reply::Gone, _) => {}
-                    _ => return Err(io::Error::other("it did not hand over an entry")),
+                    _ => return Err(io::Error::other("unexpected reply to a fetch request")),
                 }
             }
             if !more {
@@ -215,7 +219,7 @@ impl Copies {
         }
     }
 
-    /// What the data server committed: away on every other node, then here.
+    /// Deletes the entries that the data server has committed, first on all other nodes and then locally.
     async fn delete_done(&self, map: &Map, memory: &mut Memory) -> Result<(), SpoolError> {
         let mut quiet = std::mem::take(&mut memory.done);
         let look = move |intake: &Intake| Ok((intake.done(&mut quiet)?, quiet));
@@ -236,15 +240,15 @@ impl Copies {
         let mut all = true;
         for (id, node) in others(map, self.cluster.node) {
             if let Err(error) = self.ask(id, node, &request, &[], ASK).await {
-                tracing::debug!(node = id, %error, "deletion waits");
+                tracing::debug!(node = id, %error, "deletion on another node postponed");
                 all = false;
             }
         }
         all
     }
 
-    /// Entries filed under the wrong shard: accepted again at the true owner with id and time kept; the old ones go
-    /// when two copies stand there.
+    /// Moves entries that were filed under the wrong shard to the correct owner, keeping their ID and receive
+    /// time. The old entries are deleted once the new one is stored on two nodes.
     async fn forward(&self, map: &Map, memory: &mut Memory) -> Result<(), SpoolError> {
         let mut quiet = std::mem::take(&mut memory.forward);
         let look = move |intake: &Intake| Ok((intake.spool().new_forward(&mut quiet)?, quiet));
@@ -252,9 +256,10 @@ impl Copies {
         (forward, memory.forward) = self.blocking(look).await?;
         for entry in forward {
             let stored = match self.read(&entry).await {
-                // A power cut has made it so; the journal has put it where it was, to be looked at again.
+                // The damage is from a power failure. Journal recovery has restored the entry in its original
+                // shard, where it will be processed again.
                 Err(error @ SpoolError::Damaged { .. }) => {
-                    tracing::warn!(%error, "a file for another shard is damaged");
+                    tracing::warn!(%error, "file to be forwarded to another shard is corrupt");
                     self.blocking(move |intake| intake.spool().delete(&entry)).await?;
                     continue;
                 }
@@ -282,7 +287,8 @@ impl Copies {
         Ok(())
     }
 
-    /// Entries whose owner is another node and may not have them: it did not take them in time, or is new.
+    /// Sends entries to their owner if that is another node that may lack them, because replication timed out
+    /// or the owner changed.
     async fn deliver(&self, map: &Map, memory: &mut Memory) -> Result<(), SpoolError> {
         let held = |intake: &Intake| {
             let spool = intake.spool();
@@ -302,7 +308,7 @@ impl Copies {
             known.1.retain(|id| entries.binary_search_by_key(id, |entry| entry.id).is_ok());
             for entry in entries {
                 let id = entry.id;
-                // It was there before it had a file.
+                // The entry was delivered while it was still in the journal.
                 if memory.late.get(&(shard, id)) == Some(&owner) {
                     known.1.insert(id);
                 }
@@ -323,7 +329,8 @@ impl Copies {
         self.deliver_late(map, memory).await
     }
 
-    /// The same of the journal's entries. Most are gone before that: the owner has taken and committed them.
+    /// Like `deliver`, for overdue journal entries. Most entries never become overdue, because the owner has
+    /// received and committed them by then.
     async fn deliver_late(&self, map: &Map, memory: &mut Memory) -> Result<(), SpoolError> {
         let Some(then) = Instant::now().checked_sub(LATE) else { return Ok(()) };
         let late = self.intake.waiting_since(then, |shard| self.elsewhere(map, shard).is_some());
@@ -347,14 +354,14 @@ impl Copies {
         Ok(())
     }
 
-    /// The owner of a shard, if that is another node, and lives.
+    /// Returns the owner of a shard if it is another node and is live.
     fn elsewhere<'a>(&self, map: &'a Map, shard: u16) -> Option<(Owner, &'a Node)> {
         let owner = *map.shards.get(usize::from(shard))?;
         let node = map.nodes.get(&owner.node)?;
         (node.live && owner.node != self.cluster.node).then_some((owner, node))
     }
 
-    /// Puts an entry at the owner of its shard.
+    /// Sends an entry to the owner of its shard.
     async fn hand_over(&self, map: &Map, entry: Entry) -> Result<Handed, SpoolError> {
         let Some((owner, node)) = self.elsewhere(map, entry.shard) else { return Ok(Handed::Refused) };
         let stored = match self.read(&entry).await {
@@ -364,7 +371,7 @@ impl Copies {
         };
         match self.ask(owner.node, node, &Request::Put(stored.header), &stored.content, ASK).await {
             Ok((Reply::Kept(true), _)) => Ok(Handed::Kept),
-            // The owner has committed it: this copy is over.
+            // The owner has committed the entry, so the local replica is obsolete.
             Ok((Reply::Kept(false), _)) => {
                 self.blocking(move |intake| intake.delete(&entry)).await?;
                 Ok(Handed::Over)
@@ -399,7 +406,7 @@ impl Copies {
         let intake = self.intake.clone();
         match tokio::task::spawn_blocking(move || work(&intake)).await {
             Ok(result) => result,
-            Err(_) => Err(SpoolError::Full("the server is stopping")),
+            Err(_) => Err(SpoolError::Full("the server is shutting down")),
         }
     }
 }
@@ -415,7 +422,8 @@ fn others(map: &Map, own: NodeId) -> impl Iterator<Item = (NodeId, &Node)> {
         .map(|(id, node)| (*id, node))
 }
 
-/// Whom to ask for a second copy: the owner, then by rendezvous hash, which spreads without any agreement.
+/// Returns the candidates for a replica: the owner first, then the others by rendezvous hash, which spreads
+/// the load without coordination.
 fn order(map: &Map, shard: u16, own: NodeId) -> Vec<NodeId> {
     let owner = map.shards.get(usize::from(shard)).map_or(0, |owner| owner.node);
     let mut nodes: Vec<NodeId> = others(map, own).map(|(id, _)| id).collect();

@@ -1,33 +1,34 @@
-//! Files that are no agent's data: configurations, checksums, collections, in folders chosen by name.
+//! Storage for files other than reports (configurations, checksums, collections), in directories selected by
+//! file name.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// Largest file handed out.
+/// Maximum size of a served file, in bytes.
 const READ_BYTES: u64 = 64 << 20;
 
-/// A rule for files that cannot be used.
+/// Error in setting up a file filter.
 #[derive(Debug, thiserror::Error)]
 pub enum FilterError {
-    /// The pattern.
-    #[error("filter {0} is no pattern; write it as regex:folder")]
+    /// The regular expression is invalid.
+    #[error("filter {0} is not a valid regular expression; use the format regex:folder")]
     Pattern(String, #[source] Box<regex::Error>),
-    /// Its folder.
-    #[error("cannot make the folder {0} for files; check the owner of the one above")]
+    /// The directory could not be created.
+    #[error("cannot create the file directory {0}; check the owner of its parent directory")]
     Folder(PathBuf, #[source] io::Error),
-    /// It leads out of the folder for files.
-    #[error("the filter's folder {0} must be a plain name")]
+    /// The directory name is not a plain name, and could point outside the files directory.
+    #[error("filter directory {0} must be a plain name")]
     Outside(String),
 }
 
-/// Which folder a file goes to: the first pattern that is found in its name.
+/// Rules that assign files to directories. The first pattern that matches part of the file name applies.
 #[derive(Clone, Debug, Default)]
 pub struct Filters(Vec<(regex::Regex, String)>);
 
 impl Filters {
-    /// From `regex:folder;…`; parts without a colon are dropped, as the original does.
+    /// Parses `regex:folder;…`. Parts without a colon are ignored, as in Pandora FMS.
     pub fn parse(text: &str) -> Result<Filters, FilterError> {
         let rules = text.split(';').filter_map(|part| part.split_once(':')).map(|(pattern, folder)| {
             let folder = folder.strip_suffix('/').unwrap_or(folder);
@@ -49,7 +50,7 @@ impl Filters {
         Ok(())
     }
 
-    /// Where a file of that (valid) name lies.
+    /// Returns the path for a file. `name` must already be validated.
     pub(super) fn path(&self, root: &Path, name: &str) -> PathBuf {
         match self.0.iter().find(|rule| rule.0.is_match(name)) {
             Some((_, folder)) => root.join(folder).join(name),
@@ -58,7 +59,7 @@ impl Filters {
     }
 }
 
-/// Whole or not at all.
+/// Writes a file atomically and durably.
 pub(super) fn write(path: &Path, content: &[u8], overwrite: bool) -> io::Result<()> {
     static NUMBER: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
     let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
@@ -67,7 +68,7 @@ pub(super) fn write(path: &Path, content: &[u8], overwrite: bool) -> io::Result<
     let mut file = File::options().write(true).create_new(true).mode(0o640).open(&temp)?;
     let written = file.write_all(content).and_then(|()| file.sync_all()).and_then(|()| match overwrite {
         true => fs::rename(&temp, path),
-        // A link fails where a file stands: two senders cannot both win.
+        // Linking fails if the target exists, so only one of two concurrent senders succeeds.
         false => fs::hard_link(&temp, path),
     });
     if written.is_err() || !overwrite {
@@ -77,7 +78,7 @@ pub(super) fn write(path: &Path, content: &[u8], overwrite: bool) -> io::Result<
     File::open(folder)?.sync_all()
 }
 
-/// A regular file, links not followed.
+/// Reads a regular file without following symbolic links.
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let flags = nix::fcntl::OFlag::O_NOFOLLOW | nix::fcntl::OFlag::O_NONBLOCK;
     let file = File::options().read(true).custom_flags(flags.bits()).open(path)?;

@@ -1,5 +1,5 @@
-//! Second copies on their way to another node. All that come while it syncs one group make the next: one request, one write
-//! and one answer for them.
+//! Batches the replicas that are sent to another node. Replicas that arrive while the node syncs one batch
+//! form the next, and share one request, one write and one reply.
 
 use super::Cluster;
 use crate::peer::{Peers, Reply, Request};
@@ -12,20 +12,22 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Time a node has to take a copy before another one is asked.
+/// Time that a node has to store a replica before the next node is tried.
 const PUT: Duration = Duration::from_secs(1);
-/// After so long a copy leaves its group and goes by itself: one stalled connection must not cost all files their second disk.
+/// Time after which a replica leaves its batch and is sent individually, so that one stalled connection does
+/// not leave all files unreplicated.
 const IN_GROUP: Duration = Duration::from_millis(250);
-/// A file of so many bytes would only hold others up.
+/// Size in bytes from which a file is sent individually, because it would delay the rest of a batch.
 const ALONE: usize = 32 << 10;
-/// Files of a group, and of those that wait for one.
+/// Maximum number of files in a batch, and in the queue for the next one.
 const FILES: usize = 256;
-/// A group is full with so many bytes.
+/// Size in bytes at which a batch is full.
 const BYTES: usize = 1 << 20;
-/// Version 0.1.0 hangs up on a group. Whoever does gets single copies for so long.
+/// How long replicas are sent individually to a node that closed the connection on a batch, as version 0.1.0
+/// does.
 const SINGLY: Duration = Duration::from_secs(30);
 
-/// A copy that waits for its group. Dropped without an answer, it goes by itself.
+/// A replica queued for a batch. If it is dropped without a reply, the caller sends it individually.
 struct Waiting {
     header: Header,
     content: Arc<Vec<u8>>,
@@ -43,7 +45,7 @@ impl Groups {
         Groups { cluster, peers, queues: Mutex::default() }
     }
 
-    /// When this succeeds, the copy is on that node's disk.
+    /// Stores a replica on the given node. On success, the replica is on that node's disk.
     pub(super) async fn put(
         &self,
         id: NodeId,
@@ -58,11 +60,11 @@ impl Groups {
         match reply {
             Reply::Kept(_) => Ok(()),
             Reply::Refused(why) => Err(io::Error::other(why)),
-            odd => Err(io::Error::other(format!("it answered {odd:?}"))),
+            odd => Err(io::Error::other(format!("unexpected reply {odd:?}"))),
         }
     }
 
-    /// `None` = it has to go by itself.
+    /// Sends a replica as part of a batch. Returns `None` if it must be sent individually instead.
     async fn in_group(&self, id: NodeId, header: &Header, content: &Arc<Vec<u8>>) -> Option<Reply> {
         if content.len() >= ALONE {
             return None;
@@ -85,7 +87,7 @@ impl Groups {
     }
 }
 
-/// Group after group, as long as there is the queue.
+/// Sends batches to one node until the queue is closed.
 async fn send(cluster: Cluster, peers: Arc<Peers>, id: NodeId, mut queue: mpsc::Receiver<Waiting>) {
     let mut singly_until = Instant::now();
     while let Some(first) = queue.recv().await {
@@ -93,7 +95,7 @@ async fn send(cluster: Cluster, peers: Arc<Peers>, id: NodeId, mut queue: mpsc::
         let Some(node) = map.nodes.get(&id).filter(|_| Instant::now() >= singly_until) else { continue };
         let (mut files, mut contents, mut answers) = (Vec::new(), Vec::new(), Vec::new());
         let waiting = std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok()));
-        // Whoever has given up has gone by itself.
+        // Skip replicas whose caller has timed out: they have been sent individually.
         for Waiting { header, content, answer } in waiting.filter(|one| !one.answer.is_closed()) {
             files.push((header, content.len()));
             contents.extend_from_slice(&content);
@@ -109,9 +111,9 @@ async fn send(cluster: Cluster, peers: Arc<Peers>, id: NodeId, mut queue: mpsc::
             Ok((Reply::Each(replies), _)) if replies.len() == answers.len() => {
                 answers.into_iter().zip(replies).for_each(|(answer, reply)| drop(answer.send(reply)));
             }
-            Ok((reply, _)) => tracing::warn!(node = id, ?reply, "odd answer to a group of copies"),
+            Ok((reply, _)) => tracing::warn!(node = id, ?reply, "unexpected reply to a batch of replicas"),
             Err(error) => {
-                tracing::info!(node = id, %error, "a group of copies was not taken; they go one by one");
+                tracing::info!(node = id, %error, "batch of replicas failed; sending them individually");
                 if error.kind() == io::ErrorKind::UnexpectedEof {
                     singly_until = Instant::now() + SINGLY;
                 }

@@ -1,11 +1,12 @@
-//! Second copies that other nodes put here.
+//! Stores the replicas that other nodes send to this node.
 
 use super::together::Together;
 use crate::peer::Reply;
 use crate::spool::{Header, Intake, LARGE, SpoolError};
 use std::sync::Arc;
 
-/// One thread takes in all small copies, so one that is sent again finds the first.
+/// Writer for incoming replicas. One thread writes all small replicas, so a resent replica is always
+/// recognised as a duplicate.
 pub(super) struct Holder(Together<(Header, Vec<u8>), bool>);
 
 impl Holder {
@@ -25,12 +26,12 @@ impl Holder {
         reply(self.0.take((header, content), is_large).await)
     }
 
-    /// `files`: each with its bytes of `contents`.
+    /// Stores a batch of replicas. `files` gives each header and the length of its part of `contents`.
     pub(super) async fn put_all(&self, files: Vec<(Header, usize)>, mut contents: &[u8]) -> Reply {
         let copies =
             files.into_iter().map(|(header, bytes)| Some((header, contents.split_off(..bytes)?.to_vec())));
         let Some(copies) = copies.collect() else {
-            return Reply::Refused("a group of copies is shorter than it says".to_owned());
+            return Reply::Refused("batch of replicas is shorter than its declared size".to_owned());
         };
         Reply::Each(self.0.take_all(copies).await.into_iter().map(reply).collect())
     }

@@ -40,7 +40,7 @@ pub(super) async fn publish(
                     metrics.disk_bytes = disk;
                 }),
                 Err(error) => {
-                    tracing::warn!(%error, "the spool cannot be measured");
+                    tracing::warn!(%error, "cannot collect spool metrics");
                     withdraw();
                 }
             }
@@ -50,10 +50,10 @@ pub(super) async fn publish(
     stop.run_until_cancelled(work).await;
 }
 
-/// Free and total bytes of the spool's file system.
+/// Returns the free and total bytes of the spool's file system.
 fn disk_bytes(intake: &Intake) -> Option<(u64, u64)> {
     let disk = statvfs(intake.spool().root())
-        .inspect_err(|error| tracing::warn!(%error, "the spool's free space cannot be read"))
+        .inspect_err(|error| tracing::warn!(%error, "cannot read the free space of the spool's file system"))
         .ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
     Some((bytes(disk.blocks_available()), bytes(disk.blocks())))

@@ -1,4 +1,4 @@
-//! One agent's connection: the sans-IO session, a socket, and what the actions mean here.
+//! Serves one agent connection: drives the sans-I/O session over a socket and performs its actions.
 
 use super::Shared;
 use crate::protocol::{Action, Answer, Closed, Session};
@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-/// Time for the peer to take what is sent.
+/// Timeout for a write to the peer.
 const WRITE: Duration = Duration::from_secs(60);
 const DATA_ALONE: &str = "only data files are taken";
 
@@ -54,14 +54,14 @@ pub(super) async fn run(
             session.answer(answer, Instant::now());
         }
         let Some(deadline) = session.deadline() else {
-            return Err(io::Error::other("the session neither waits nor acts"));
+            return Err(io::Error::other("session has neither a deadline nor a pending action"));
         };
         chunk.clear();
         let read = timeout_at(deadline.into(), stop.run_until_cancelled(stream.read_buf(&mut chunk))).await;
         match read {
             Err(_) => session.expire(Instant::now()),
             Ok(None) => return Ok(()),
-            // The originals close without TLS's closing message.
+            // Pandora FMS's clients close the connection without a TLS `close_notify`.
             Ok(Some(Ok(0))) => return Ok(()),
             Ok(Some(Err(error))) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
             Ok(Some(read)) => session.input(&chunk[..read?], Instant::now()),
@@ -71,7 +71,7 @@ pub(super) async fn run(
 
 fn offer(shared: &Shared, name: &str) -> Answer {
     if (shared.shard_of)(name).is_some() {
-        // Compared by content once it is here.
+        // Duplicate reports are detected by content, after the upload.
         return Answer::Yes;
     }
     match path(shared, name) {
@@ -81,7 +81,7 @@ fn offer(shared: &Shared, name: &str) -> Answer {
     }
 }
 
-/// Where a file that is no agent's data lies.
+/// Returns the path for a file that is not a report, or `None` if such files are disabled.
 fn path(shared: &Shared, name: &str) -> Option<PathBuf> {
     shared.config.files.as_ref().map(|files| shared.filters.path(files, name))
 }
@@ -102,7 +102,7 @@ async fn store(shared: &Shared, peer: IpAddr, name: String, content: Vec<u8>) ->
                 Answer::Refused("file already exists")
             }
             Err(error) => {
-                tracing::warn!(%peer, name, bytes, %error, "file not stored");
+                tracing::warn!(%peer, name, bytes, %error, "cannot store file");
                 Answer::Refused("file could not be written")
             }
         };
@@ -113,7 +113,7 @@ async fn store(shared: &Shared, peer: IpAddr, name: String, content: Vec<u8>) ->
             Answer::Yes
         }
         Err(error) => {
-            tracing::warn!(%peer, name, bytes, %error, "file refused");
+            tracing::warn!(%peer, name, bytes, %error, "file rejected");
             match error {
                 SpoolError::Exists(_) => Answer::Refused("file already exists"),
                 SpoolError::Full(_) => Answer::Refused("no room on the server"),

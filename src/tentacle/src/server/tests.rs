@@ -62,7 +62,7 @@ impl Server {
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begin = Instant::now();
     while !holds() {
-        assert!(begin.elapsed() < Duration::from_secs(20), "never came: {what}");
+        assert!(begin.elapsed() < Duration::from_secs(20), "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -147,12 +147,12 @@ async fn the_password_in_a_file_is_followed() {
     std::fs::write(&file, "two").unwrap();
     let begin = Instant::now();
     while !is_taken(&format!("{}.data", begin.elapsed().as_millis()), Some("two")).await {
-        assert!(begin.elapsed() < Duration::from_secs(20), "the new password is never asked for");
+        assert!(begin.elapsed() < Duration::from_secs(20), "the new password never took effect");
     }
     assert!(!is_taken("c.data", Some("one")).await);
     std::fs::remove_file(&file).unwrap();
     while !is_taken(&format!("{}.data", begin.elapsed().as_millis()), None).await {
-        assert!(begin.elapsed() < Duration::from_secs(40), "a password is still asked for");
+        assert!(begin.elapsed() < Duration::from_secs(40), "a password is still required");
     }
     stop.cancel();
 }
@@ -164,7 +164,8 @@ async fn configurations_are_neither_taken_nor_given_unless_a_folder_is_named() {
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
     let mut stream = open(server.address).await;
-    // An agent with remote configuration asks, is told that there is none, offers its own, and goes on with its data.
+    // An agent with remote configuration requests its checksum, finds none, offers its own configuration, and
+    // then sends its report.
     for (said, expected) in [
         ("RECV <a.md5>\n", "RECV ERR (file does not exist)\n"),
         ("SEND <a.conf> SIZE 3\n", "SEND ERR (only data files are taken)\n"),
@@ -187,7 +188,7 @@ async fn who_speaks_outdated_tls_is_told_with_its_address() {
     let map = watch::Sender::new(map_of(&[&server], 1, 1));
     let stop = CancellationToken::new();
     server.start(1, &map, &stop);
-    // A greeting of TLS 1.1 with one cipher, as OpenSSL 0.9.8 sends it.
+    // A TLS 1.1 ClientHello with one cipher suite, as sent by OpenSSL 0.9.8.
     let mut greeting = vec![0x16, 3, 1, 0, 45, 1, 0, 0, 41, 3, 2];
     greeting.extend([7; 32]);
     greeting.extend([0, 0, 2, 0, 0x2f, 1, 0]);
@@ -198,8 +199,8 @@ async fn who_speaks_outdated_tls_is_told_with_its_address() {
         let _ = stream.read_to_end(&mut rest).await;
     }
     let text = told.recv().await.unwrap();
-    assert!(text.starts_with("127.0.0.1 speaks no TLS 1.2"), "{text}");
-    // Once, however often it tries.
+    assert!(text.starts_with("127.0.0.1 does not support TLS 1.2"), "{text}");
+    // Reported only once, regardless of the number of attempts.
     assert!(told.try_recv().is_err());
     stop.cancel();
 }
@@ -213,7 +214,7 @@ async fn who_comes_without_tls_from_a_network_that_is_not_named_is_refused() {
     server.start(1, &map, &stop);
     let mut stream = open(server.address).await;
     stream.write_all(b"SEND <hello.data> SIZE 1\n").await.unwrap();
-    // The connection ends without a word of the protocol.
+    // The connection is closed without any protocol reply.
     let mut said = Vec::new();
     let _ = stream.read_to_end(&mut said).await;
     assert!(said.is_empty(), "{}", String::from_utf8_lossy(&said));
@@ -234,7 +235,7 @@ async fn many_at_once_are_all_accepted_and_share_what_they_cost() {
     let mut senders = tokio::task::JoinSet::new();
     for sender in 0..SENDERS {
         let config = server.client(Tls::Off);
-        // The largest is synced by itself.
+        // The large file is synced separately.
         let size = if sender == 7 { crate::spool::LARGE } else { 1 + sender };
         let files: Vec<_> = (0..5).map(|k| (format!("{sender}.{k}.data"), vec![b'x'; size])).collect();
         senders.spawn(async move { client::send_contents(&config, &files).await });
@@ -250,7 +251,7 @@ async fn many_at_once_are_all_accepted_and_share_what_they_cost() {
         let stored = spool.read(entry).unwrap();
         let numbers: Vec<usize> =
             stored.header.name.split('.').filter_map(|part| part.parse().ok()).collect();
-        // Those of one sender stand in its order.
+        // Each sender's files are stored in the order in which they were sent.
         assert_eq!(last[numbers[0]], numbers[1]);
         last[numbers[0]] += 1;
     }
@@ -267,14 +268,15 @@ async fn two_copies_deletion_on_both_and_take_over() {
     until("readiness of the owner", || b.spool().readiness().get(&5) == Some(&1)).await;
     open(a.address).await;
 
-    // Accepted at a, owned by b: when the client is told, both have it.
+    // Received by a and owned by b: both nodes have the file when the client gets the acknowledgement.
     client::send_contents(&a.client(Tls::Off), &[("one.data".into(), b"1".to_vec())]).await.unwrap();
     let at_b = b.spool().entries(5).unwrap();
     assert_eq!((a.spool().entries(5).unwrap().len(), at_b.len()), (1, 1));
     b.spool().done(&at_b[0]).unwrap();
-    until("deletion on both", || !a.spool().has_work(5) && b.spool().handed_done().unwrap().is_empty()).await;
+    until("deletion on both nodes", || !a.spool().has_work(5) && b.spool().handed_done().unwrap().is_empty()).await;
 
-    // The owner moves: the new one has every entry before it is ready, also those that were accepted without it.
+    // Ownership moves. Before it becomes ready, the new owner has every entry, including those accepted while
+    // it was down.
     let mut without = (*map_of(&[&a, &b], 2, 1)).clone();
     without.nodes.get_mut(&1).unwrap().live = false;
     map.send_replace(Arc::new(without));
@@ -286,7 +288,8 @@ async fn two_copies_deletion_on_both_and_take_over() {
     let entries = a.spool().entries(5).unwrap();
     assert_eq!(a.spool().read(&entries[0]).unwrap().content, b"2");
 
-    // Forwarded: the same id under the true shard at the owner, on both nodes, and nowhere else.
+    // After forwarding, the entry has the same ID under the correct shard on both nodes, and is gone from the
+    // old shard.
     a.spool().forward(&entries[0], 9).unwrap();
     until("forwarding", || a.spool().handed_forward().unwrap().is_empty()).await;
     assert!(a.spool().has(9, id) && b.spool().has(9, id) && !b.spool().has(5, id));
@@ -294,7 +297,7 @@ async fn two_copies_deletion_on_both_and_take_over() {
     stop.cancel();
 }
 
-/// A file from each of 32 senders at once; their names, in order.
+/// Sends one file from each of 32 concurrent senders and returns the sorted file names.
 async fn send_at_once(server: &Server) -> Vec<String> {
     open(server.address).await;
     let names: Vec<String> = (10..42).map(|sender| format!("{sender}.data")).collect();
@@ -409,18 +412,18 @@ async fn a_server_reaches_the_judge_of_another_node() {
     one.start(1, &map, &stop);
     two.start(2, &map, &stop);
     open(two.node.spool_address.parse().unwrap()).await;
-    until("the relay", || relay.exists()).await;
+    until("the relay socket", || relay.exists()).await;
     let ask = async |node: u64| {
         let mut stream = UnixStream::connect(&relay).await.unwrap();
         stream.write_u64(node).await.unwrap();
         stream.write_all(b"ping").await.unwrap();
         let mut answer = Vec::new();
-        // Who is refused is cut off, whatever it was saying.
+        // A rejected connection is closed regardless of what it has sent.
         let ended = stream.read_to_end(&mut answer).await;
         assert!(ended.is_ok() || answer.is_empty(), "{ended:?}");
         answer
     };
-    assert_eq!(ask(2).await, b"", "nobody judges there yet");
+    assert_eq!(ask(2).await, b"", "no data server is listening on that node yet");
     let listener = UnixListener::bind(&judge).unwrap();
     let judges = async {
         let (mut stream, _) = listener.accept().await.unwrap();

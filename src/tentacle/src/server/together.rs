@@ -1,23 +1,25 @@
-//! Files that come while the disk is busy are taken in together: one step on the disk and one thread for all of them.
+//! Group commit: files that arrive while the disk is busy are written together, with one disk operation on
+//! one thread.
 
 use crate::spool::SpoolError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
-/// Files of a group.
+/// Maximum number of files in a group.
 const FILES: usize = 256;
-const STOPPING: SpoolError = SpoolError::Full("the server is stopping");
+const STOPPING: SpoolError = SpoolError::Full("the server is shutting down");
 
-/// Takes in a group; an outcome for each, in their order.
+/// Function that writes a group and returns one result per file, in order.
 type Work<T, R> = Arc<dyn Fn(&[T]) -> Vec<Result<R, SpoolError>> + Send + Sync>;
 
-/// Files, and who waits for each.
+/// Files, each with the channel for its result.
 type Group<T, R> = Vec<(T, oneshot::Sender<Result<R, SpoolError>>)>;
 
 struct Queue<T, R> {
     waiting: Group<T, R>,
-    /// A thread takes them in, group after group. With more threads, groups are smaller and cost more than they bring.
+    /// Whether a thread is already writing groups. More threads would make the groups smaller and cost more
+    /// than they gain.
     is_busy: bool,
 }
 
@@ -34,7 +36,8 @@ impl<T: Send + 'static, R: Send + 'static> Together<T, R> {
         }
     }
 
-    /// Takes a file in. `is_large`: others are not to wait for it.
+    /// Writes one file. If `is_large` is set, it is written separately, so that it does not delay other
+    /// files.
     pub(super) async fn take(&self, file: T, is_large: bool) -> Result<R, SpoolError> {
         let (told, answer) = oneshot::channel();
         if is_large {
@@ -46,7 +49,7 @@ impl<T: Send + 'static, R: Send + 'static> Together<T, R> {
         answer.await.unwrap_or(Err(STOPPING))
     }
 
-    /// Takes small files in; an outcome for each, in their order.
+    /// Writes small files and returns one result per file, in order.
     pub(super) async fn take_all(&self, files: Vec<T>) -> Vec<Result<R, SpoolError>> {
         let (told, answers): (Vec<_>, Vec<_>) = files.iter().map(|_| oneshot::channel()).unzip();
         self.queue(files.into_iter().zip(told));
@@ -67,14 +70,15 @@ impl<T: Send + 'static, R: Send + 'static> Together<T, R> {
         let (queue, work) = (self.queue.clone(), self.work.clone());
         tokio::task::spawn_blocking(move || {
             while let Some(group) = next(&queue) {
-                // This thread's place has to come back, or later files wait for ever.
+                // The loop must survive a panic and reset `is_busy`, or later files would wait forever.
                 let _ = catch_unwind(AssertUnwindSafe(|| take_in(&work, group)));
             }
         });
     }
 }
 
-/// All that has come; `None` = nobody waits, and this thread is done.
+/// Takes the next group from the queue. Returns `None` if the queue is empty, in which case the thread must
+/// exit.
 fn next<T, R>(queue: &Mutex<Queue<T, R>>) -> Option<Group<T, R>> {
     let mut queue = lock(queue);
     if queue.waiting.is_empty() {
@@ -88,7 +92,7 @@ fn next<T, R>(queue: &Mutex<Queue<T, R>>) -> Option<Group<T, R>> {
 fn take_in<T, R>(work: &Work<T, R>, group: Group<T, R>) {
     let (files, told): (Vec<T>, Vec<_>) = group.into_iter().unzip();
     for (told, outcome) in told.into_iter().zip(work(&files)) {
-        // Whoever has gone meanwhile sends it again; it is known then.
+        // A sender that has disconnected will send the file again, and it is then recognised as a duplicate.
         let _ = told.send(outcome);
     }
 }

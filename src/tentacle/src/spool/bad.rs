@@ -1,4 +1,5 @@
-//! The folder `bad`: files that could not be processed, each with its reason. It is bounded; the oldest files are deleted.
+//! The `bad` directory: files that could not be processed, each with its reason. Its size is bounded, and the
+//! oldest files are deleted first.
 
 use super::disk::{remove, sync_all};
 use super::{Entry, Spool, SpoolError};
@@ -9,35 +10,36 @@ use std::time::SystemTime;
 const REASON_SUFFIX: &str = ".reason";
 /// Leaves room for the suffixes within the 255 bytes of a file name.
 const MAX_NAME_BYTES: usize = 200;
-/// More files than this share one sync of the file system.
+/// Maximum number of files that are synced individually. Larger batches share one sync of the file system.
 const MAX_SEPARATE_SYNCS: usize = 8;
 
-/// What [`Spool::copy_to_bad`] could not preserve.
+/// Files that [`Spool::copy_to_bad`] could not preserve.
 #[derive(Debug, Default)]
 pub struct BadLosses {
-    /// Older files that were deleted to stay within the limits.
+    /// Number of older files that were deleted to stay within the limits.
     pub deleted: usize,
-    /// Files that could not be written.
+    /// Number of files that could not be written.
     pub unsaved: usize,
     /// The last error.
     pub error: Option<SpoolError>,
 }
 
 impl Spool {
-    /// Durably copies entries to `bad`, each with its reason as JSON. The entries stay in the spool. Repeating it is harmless.
+    /// Durably copies entries to `bad`, each with its reason as JSON. The entries stay in the spool.
+    /// Idempotent.
     pub fn copy_to_bad(&self, entries: &[(&Entry, &str)]) -> BadLosses {
         let (mut losses, sync_each) = (BadLosses::default(), entries.len() <= MAX_SEPARATE_SYNCS);
         for (entry, reason) in entries {
             let content = match self.read(entry) {
                 Ok(stored) => Ok((stored.header.name, stored.content)),
-                // The raw bytes may show what damaged it.
+                // The raw bytes may help to diagnose the corruption.
                 Err(SpoolError::Damaged { .. }) => {
                     entry.bytes().map(|bytes| (format!("{}.entry", entry.id), bytes))
                 }
                 Err(error) => Err(error),
             };
             match content.and_then(|(name, content)| self.write_bad(&name, &content, reason, sync_each)) {
-                // Another data server has processed it.
+                // Another data server has already processed the entry.
                 Err(error) if error.is_gone() => {}
                 Err(error) => (losses.unsaved, losses.error) = (losses.unsaved + 1, Some(error)),
                 Ok(()) => {}
@@ -51,13 +53,14 @@ impl Spool {
         losses
     }
 
-    /// Stores bytes that are not an entry.
+    /// Stores bytes that are not a valid entry in `bad`.
     pub(super) fn set_aside(&self, name: &str, content: &[u8], reason_json: &str) -> Result<(), SpoolError> {
         self.write_bad(name, content, reason_json, true)?;
         self.prune_bad().map(drop)
     }
 
-    /// Never replaces a file with other content: agents reuse names.
+    /// Writes a file and its reason to `bad`. Never replaces a file that has different content, because
+    /// agents reuse names.
     fn write_bad(
         &self,
         name: &str,
@@ -103,7 +106,7 @@ impl Spool {
             (bytes, deleted) = (bytes - size, deleted + 1);
         }
         if deleted > 0 {
-            tracing::warn!(deleted, "the spool's bad/ folder is full; its oldest files were deleted");
+            tracing::warn!(deleted, "the spool's bad/ directory is full; its oldest files were deleted");
         }
         Ok(deleted)
     }

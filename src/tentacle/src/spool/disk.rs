@@ -1,4 +1,4 @@
-//! Steps on the disk that a spool is made of.
+//! File system primitives for the spool.
 
 use super::SpoolError;
 use nix::sys::stat::futimens;
@@ -11,7 +11,7 @@ pub(super) fn make_folder(path: &Path) -> Result<(), SpoolError> {
     if path.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(path).map_err(|e| SpoolError::io("make", path, e))?;
+    fs::create_dir_all(path).map_err(|e| SpoolError::io("create", path, e))?;
     sync_folder(path.parent().unwrap_or(path))
 }
 
@@ -32,13 +32,13 @@ pub(super) fn remove(path: &Path) -> Result<(), SpoolError> {
     }
 }
 
-/// Changes the times of a folder, by the clock that a change in it would use. Both to now: who may write in it may do that,
-/// everything else only its owner.
+/// Updates a directory's timestamps, using the same clock as a change in the directory would. Sets both to
+/// the current time, which needs only write permission; any other update requires ownership.
 pub(super) fn touch(folder: &File) -> io::Result<()> {
     Ok(futimens(folder, &TimeSpec::UTIME_NOW, &TimeSpec::UTIME_NOW)?)
 }
 
-/// Puts all that was written in this file system on the disk.
+/// Flushes the whole file system that contains `root` to disk.
 pub(super) fn sync_all(root: &Path) -> Result<(), SpoolError> {
     let synced = File::open(root).and_then(|folder| Ok(nix::unistd::syncfs(&folder)?));
     synced.map_err(|e| SpoolError::io("sync", root, e))

@@ -1,4 +1,4 @@
-//! One accepted file as it lies on disk and travels between nodes.
+//! Spool entries: the format in which an accepted file is stored on disk and sent between nodes.
 
 use super::segment::Segment;
 use super::{SpoolError, VERSION};
@@ -7,46 +7,47 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Longest header line; a name is at most 240 bytes, JSON may write six characters for one of them.
+/// Maximum length of the header line in bytes. A name has at most 240 bytes, and JSON escaping can expand
+/// each to six.
 const HEADER_BYTES_MAX: usize = 4096;
 
-/// What is known of a file since its acceptance; both copies carry it.
+/// Metadata assigned to a file when it is accepted. Both copies carry the same header.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// [`VERSION`].
+    /// Format version, see [`VERSION`].
     pub version: u32,
     /// File name as sent.
     pub name: String,
-    /// Cluster time of acceptance, Unix milliseconds: the report's "mtime" in the rules.
+    /// Cluster time of acceptance, in Unix milliseconds. The monitoring rules use it as the report's "mtime".
     pub receive_ms: i64,
-    /// Node that accepted it.
+    /// ID of the node that accepted the file.
     pub receiver: u64,
-    /// That node's own count.
+    /// Sequence number assigned by that node.
     pub sequence: u64,
     /// Report key: SHA-256(name, a zero byte, content) in hex.
     pub key: String,
-    /// Shard it is filed under.
+    /// Shard that the entry is filed under.
     pub shard: u16,
-    /// True when a data server has moved it to another shard once.
+    /// Whether a data server has already forwarded the entry to another shard.
     #[serde(default)]
     pub forwarded: bool,
 }
 
 impl Header {
-    /// Its place in the acceptance order.
+    /// Returns the entry's ID, which is its position in the acceptance order.
     pub fn id(&self) -> EntryId {
         EntryId { receive_ms: self.receive_ms, receiver: self.receiver, sequence: self.sequence }
     }
 }
 
-/// Acceptance order: receive time, then receiver, then its sequence.
+/// Entry ID. IDs sort in acceptance order: by receive time, then receiving node, then sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EntryId {
-    /// Cluster time of acceptance, Unix milliseconds.
+    /// Cluster time of acceptance, in Unix milliseconds.
     pub receive_ms: i64,
-    /// Node that accepted it.
+    /// ID of the node that accepted the file.
     pub receiver: u64,
-    /// That node's own count.
+    /// Sequence number assigned by that node.
     pub sequence: u64,
 }
 
@@ -54,12 +55,12 @@ impl EntryId {
     pub(super) const MIN: EntryId = EntryId { receive_ms: i64::MIN, receiver: 0, sequence: 0 };
     pub(super) const MAX: EntryId = EntryId { receive_ms: i64::MAX, receiver: u64::MAX, sequence: u64::MAX };
 
-    /// Name of its file.
+    /// Returns the name of the entry's file.
     pub fn file_name(self) -> String {
         format!("{self}.entry")
     }
 
-    /// The id in a file's name, if it is an entry's.
+    /// Parses the ID from a file name. Returns `None` if the name is not that of an entry file.
     pub fn from_file_name(name: &str) -> Option<EntryId> {
         let mut parts = name.strip_suffix(".entry")?.split('-');
         let mut next = || {
@@ -77,12 +78,12 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// An entry by its place; the content is read with [`super::Spool::read`].
+/// Handle to a stored entry. Use [`super::Spool::read`] to read its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its place in the acceptance order.
+    /// ID, and position in the acceptance order.
     pub id: EntryId,
-    /// Shard it is filed under.
+    /// Shard that the entry is filed under.
     pub shard: u16,
     pub(super) place: Place,
 }
@@ -90,12 +91,12 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     File(PathBuf),
-    /// Of the journal; from this byte on, so many.
+    /// A journal record: segment, byte offset and length.
     Record(Arc<Segment>, u64, u32),
 }
 
 impl Entry {
-    /// The file in which it lies, alone or with others.
+    /// Returns the path of the file that contains the entry: its own file or a journal segment.
     pub fn path(&self) -> &Path {
         match &self.place {
             Place::File(path) => path,
@@ -103,12 +104,12 @@ impl Entry {
         }
     }
 
-    /// It is alone in its file.
+    /// Returns whether the entry has its own file, rather than being a journal record.
     pub fn has_file(&self) -> bool {
         self.segment().is_none()
     }
 
-    /// Where it is one of many.
+    /// Returns the journal segment that contains the entry, if any.
     pub(super) fn segment(&self) -> Option<&Arc<Segment>> {
         match &self.place {
             Place::File(_) => None,
@@ -116,7 +117,7 @@ impl Entry {
         }
     }
 
-    /// As it lies there: header and content.
+    /// Reads the encoded entry: header line and content.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, SpoolError> {
         match &self.place {
             Place::File(path) => read_file(path).map_err(|e| SpoolError::io("read", path, e)),
@@ -129,12 +130,12 @@ impl Entry {
     }
 }
 
-/// An entry read.
+/// A decoded entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Stored {
-    /// What is known of it.
+    /// The entry's metadata.
     pub header: Header,
-    /// The file as sent.
+    /// File content as sent.
     pub content: Vec<u8>,
 }
 
@@ -144,7 +145,7 @@ impl fmt::Debug for Stored {
     }
 }
 
-/// SHA-256(name, a zero byte, content) in hex.
+/// Returns SHA-256(name, a zero byte, content) in hex.
 pub(crate) fn report_key(name: &str, content: &[u8]) -> String {
     let mut context = aws_lc_rs::digest::Context::new(&aws_lc_rs::digest::SHA256);
     context.update(name.as_bytes());
@@ -159,8 +160,9 @@ pub(crate) fn report_key(name: &str, content: &[u8]) -> String {
     hex
 }
 
-/// Ends the line of an entry's header, with eight hex digits and `"}`: the CRC-32 of all before it and of the content.
-/// Checking that is far cheaper than checking the key. Version 0.1.0 neither writes nor reads this field.
+/// Start of the header line's last field, which is followed by eight hex digits and `"}`. The value is the
+/// CRC-32 of the preceding part of the line and of the content, and is much cheaper to verify than the report
+/// key. Version 0.1.0 neither writes nor reads this field.
 const CRC: &str = r#","crc":""#;
 const CRC_BYTES: usize = CRC.len() + 10;
 
@@ -180,7 +182,7 @@ pub(super) fn encode(header: &Header, content: &[u8]) -> Result<Vec<u8>, SpoolEr
     Ok([begin, line_end(begin, content).as_bytes(), b"\n", content].concat())
 }
 
-/// `path`: where the bytes are from.
+/// Decodes and verifies an entry. `path` is the origin of the bytes, for error messages.
 pub(super) fn decode(mut bytes: Vec<u8>, path: &Path) -> Result<Stored, SpoolError> {
     let damaged = |why: String| SpoolError::Damaged { path: path.to_owned(), why };
     let end = bytes.iter().take(HEADER_BYTES_MAX).position(|&byte| byte == b'\n');
@@ -188,7 +190,7 @@ pub(super) fn decode(mut bytes: Vec<u8>, path: &Path) -> Result<Stored, SpoolErr
     let (line, content) = (&bytes[..end], &bytes[end + 1..]);
     let header: Header = serde_json::from_slice(line).map_err(|e| damaged(e.to_string()))?;
     if header.version != VERSION {
-        return Err(damaged(format!("header version {} where {VERSION} is known", header.version)));
+        return Err(damaged(format!("unsupported header version {} (expected {VERSION})", header.version)));
     }
     let (begin, crc) = line.split_at(end.saturating_sub(CRC_BYTES));
     let is_whole = match crc.starts_with(CRC.as_bytes()) {
@@ -196,18 +198,19 @@ pub(super) fn decode(mut bytes: Vec<u8>, path: &Path) -> Result<Stored, SpoolErr
         false => report_key(&header.name, content) == header.key,
     };
     if !is_whole {
-        return Err(damaged("it does not match its checksum".into()));
+        return Err(damaged("checksum mismatch".into()));
     }
     bytes.drain(..=end);
     Ok(Stored { header, content: bytes })
 }
 
-/// The whole file. Its time of access is left alone: a file is read once, and noting that would be another write.
+/// Reads a whole file without updating its access time. Each file is read once, so the update would be an
+/// extra write.
 fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     use std::io::Read as _;
     use std::os::unix::fs::OpenOptionsExt as _;
     let open = |flags| std::fs::File::options().read(true).custom_flags(flags).open(path);
-    // Only the file's owner may ask for that.
+    // Only the file's owner may use `O_NOATIME`.
     let noatime = nix::fcntl::OFlag::O_NOATIME.bits();
     let mut file = match open(noatime) {
         Err(e) if e.kind() == std::io::ErrorKind::PermissionDenied => open(0)?,
@@ -218,7 +221,7 @@ fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The header alone, for the index at start.
+/// Reads only the header and the content size, to build the index at startup.
 pub(super) fn read_header(path: &Path) -> Result<(Header, u64), SpoolError> {
     use std::io::{BufRead as _, BufReader, Read as _};
     let io = |e| SpoolError::io("read", path, e);
@@ -260,7 +263,7 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            // In the name of the checksum's field it does no harm: the key is checked then.
+            // A flip in the checksum's field name is harmless, because the report key is verified instead.
             assert!(decode(damaged, path).ok().is_none_or(|read| read == stored), "bit {bit}");
         }
     }

@@ -1,4 +1,5 @@
-//! The tentacle server's side of the spool: acceptance, with order, limits and one entry a name.
+//! The Tentacle server's side of the spool: accepts files, assigns their order, enforces the limits, and
+//! allows one pending entry per name.
 
 use super::disk::sync_all;
 use super::entry::{encode, read_header, report_key};
@@ -11,29 +12,30 @@ use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Sequence numbers reserved on disk at a time: one sync for so many acceptances; the rest is skipped after a crash.
+/// Number of sequence numbers reserved on disk at a time, so that this many files share one sync. Unused
+/// numbers are skipped after a crash.
 const SEQUENCE_BLOCK: u64 = 10_000;
 
-/// A file of so many bytes has a sync of its own: a journal would write it twice.
+/// Size in bytes from which an entry gets its own file and sync, because the journal would write it twice.
 pub(crate) const LARGE: usize = 1 << 20;
 
-/// So many entries are synced one by one; more of them by syncing the whole file system.
+/// Maximum number of entries that are synced individually. Above it, the whole file system is synced.
 const SINGLE: usize = 200;
 
-/// Pause before there may be room for what an earlier process has left.
+/// Interval between attempts to restore a previous process's journal when the disk was full.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// How an accepted file came in.
+/// Result of accepting a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Accepted {
-    /// A new entry stands.
+    /// A new entry was stored.
     New(Header),
-    /// The same file was waiting already.
+    /// An identical file was already pending.
     Known(Header),
 }
 
 impl Accepted {
-    /// Header of the entry that stands.
+    /// Returns the header of the stored entry.
     pub fn header(&self) -> &Header {
         match self {
             Accepted::New(header) | Accepted::Known(header) => header,
@@ -41,38 +43,41 @@ impl Accepted {
     }
 }
 
-/// A file that somebody sends.
+/// A received file to add to the spool.
 #[derive(Clone, Copy, Debug)]
 pub struct Offer<'a> {
-    /// Its name.
+    /// File name.
     pub name: &'a str,
-    /// What is in it.
+    /// File content.
     pub content: &'a [u8],
-    /// Shard it belongs to.
+    /// Shard that the file belongs to.
     pub shard: u16,
-    /// Cluster time, Unix milliseconds.
+    /// Current cluster time, in Unix milliseconds.
     pub now_ms: i64,
 }
 
-/// Accepts files into a spool. One per spool folder: it keeps the index of names and the sizes in memory.
+/// Writer that accepts files into a spool. There must be only one per spool directory, because it keeps the
+/// name index and the sizes in memory.
 #[derive(Debug)]
 pub struct Intake {
     spool: Spool,
     receiver: u64,
     journal: Journal,
     state: Mutex<State>,
-    /// Segments of an earlier process for whose entries there was no room yet, and when that was.
+    /// Segments of a previous process that could not be restored for lack of space, and the time of the last
+    /// attempt.
     old: Mutex<(Vec<Old>, Instant)>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     names: HashMap<String, Known>,
-    /// Of every entry from before it is written until it is deleted: bytes, and name.
+    /// Content size and name of every entry, from just before it is written until it is deleted.
     sizes: HashMap<Whose, (u64, String)>,
-    /// Those that lie in the journal alone.
+    /// Entries that exist only in the journal.
     records: BTreeMap<Whose, Record>,
-    /// What became of entries before they were noted here: the data server sees them as soon as they are written.
+    /// Status updates for entries that are not in `records` yet. The data server can process an entry as soon
+    /// as it is written.
     early: HashMap<Whose, Fate>,
     bytes: u64,
     last_ms: i64,
@@ -95,19 +100,20 @@ struct Known {
 }
 
 impl Intake {
-    /// Takes over the spool at a time that is not known.
+    /// Like [`open_at`](Self::open_at), for when cluster time is unknown.
     pub fn open(spool: Spool, receiver: u64) -> Result<Intake, SpoolError> {
         Intake::open_at(spool, receiver, 0)
     }
 
-    /// Takes over the spool: reads what waits, empties `tmp`, forgets old readiness. `now_ms` is cluster time, 0 = not known.
+    /// Takes over the spool: indexes the pending entries, empties `tmp` and clears the previous readiness.
+    /// `now_ms` is cluster time, or 0 if unknown.
     pub fn open_at(spool: Spool, receiver: u64, now_ms: i64) -> Result<Intake, SpoolError> {
         let path = spool.root.join("tmp");
         for file in fs::read_dir(&path).map_err(|e| SpoolError::io("list", &path, e))?.flatten() {
             remove(&file.path())?;
         }
         remove(&spool.root.join(READINESS))?;
-        // Of versions that wrote a file for each shard.
+        // Left over from versions that wrote a readiness file per shard.
         let old = spool.root.join("ready");
         if old.exists() {
             fs::remove_dir_all(&old).map_err(|e| SpoolError::io("remove", &old, e))?;
@@ -119,7 +125,7 @@ impl Intake {
             for entry in spool.files(shard)? {
                 match read_header(entry.path()) {
                     Ok((header, bytes)) => state.note(&header, bytes),
-                    Err(error) => tracing::warn!(%error, "a spool entry is left to the data server"),
+                    Err(error) => tracing::warn!(%error, "cannot index a spool entry; leaving it to the data server"),
                 }
                 state.last_ms = state.last_ms.max(entry.id.receive_ms);
             }
@@ -140,12 +146,12 @@ impl Intake {
         })
     }
 
-    /// The spool it fills.
+    /// Returns the underlying spool.
     pub fn spool(&self) -> &Spool {
         &self.spool
     }
 
-    /// Accepts a file: when this returns, it is on the disk of this node. `now_ms` is cluster time.
+    /// Accepts a file. On success, it is on this node's disk. `now_ms` is cluster time.
     pub fn accept(
         &self,
         name: &str,
@@ -154,10 +160,10 @@ impl Intake {
         now_ms: i64,
     ) -> Result<Accepted, SpoolError> {
         let mut accepted = self.accept_all(&[Offer { name, content, shard, now_ms }]);
-        accepted.pop().unwrap_or(Err(SpoolError::Full("nothing was offered")))
+        accepted.pop().unwrap_or(Err(SpoolError::Full("no file was offered")))
     }
 
-    /// The same of files that came together, in the order offered: they share what one would cost alone.
+    /// Accepts several files in the given order, sharing one write and one sync.
     pub fn accept_all(&self, offers: &[Offer<'_>]) -> Vec<Result<Accepted, SpoolError>> {
         let keys: Vec<String> = offers.iter().map(|offer| report_key(offer.name, offer.content)).collect();
         let mut accepted: Vec<_> = {
@@ -182,20 +188,21 @@ impl Intake {
         accepted
     }
 
-    /// Gives a new file its place in the order.
+    /// Checks a file against the index and the limits and, if it is new, assigns its ID.
     fn begin(&self, state: &mut State, offer: &Offer<'_>, key: String) -> Result<Accepted, SpoolError> {
         let Offer { name, content, shard, now_ms } = *offer;
         if let Some(known) = state.names.get(name).cloned() {
-            // The data server may have noted a moment ago that it is done.
+            // The data server may have just marked the existing entry as done.
             self.read_notes(state, &self.journal.segments())?;
             let found = state.find(&self.spool, known.shard, known.id);
             match (found, known.key == key) {
                 (Some((entry, None)), true) => match entry.read() {
                     Ok(stored) => return Ok(Accepted::Known(stored.header)),
-                    Err(error) => tracing::debug!(%error, "the known entry went while it was looked at"),
+                    Err(error) => tracing::debug!(%error, "duplicate entry disappeared while it was being read"),
                 },
                 (Some((_, None)), false) => return Err(SpoolError::Exists(name.to_owned())),
-                // Processed, or not yet in its place; its room is given back when it is deleted.
+                // The existing entry is processed or not yet written. Its space is released when it is
+                // deleted.
                 _ => {}
             }
         }
@@ -211,17 +218,17 @@ impl Intake {
             shard,
             forwarded: false,
         };
-        // Noted before it is written, so that two senders of one name cannot both pass.
+        // Index the entry before writing it, so that two senders of the same name cannot both pass.
         state.note(&header, content.len() as u64);
         Ok(Accepted::New(header))
     }
 
-    /// Takes a copy from another node. False when it was here, or committed here, before.
+    /// Stores a replica from another node. Returns `false` if the entry was already stored or committed here.
     pub fn take_copy(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
         self.take_copies(&[(header, content)]).pop().unwrap_or(Ok(false))
     }
 
-    /// The same of copies that came together.
+    /// Like [`store_replica`](Self::store_replica), for a batch of replicas.
     pub fn take_copies(&self, copies: &[(&Header, &[u8])]) -> Vec<Result<bool, SpoolError>> {
         if let Err(error) = self.current().map(drop) {
             return copies.iter().map(|_| Err(error.clone())).collect();
@@ -239,7 +246,8 @@ impl Intake {
         taken
     }
 
-    /// It is whole, there is room for it, and it is not here yet: noted, it may be written.
+    /// Verifies a replica, checks the limits, and indexes it so that it can be written. Returns `false` if
+    /// the entry already exists.
     fn is_wanted(&self, header: &Header, content: &[u8]) -> Result<bool, SpoolError> {
         let id = header.id();
         if report_key(&header.name, content) != header.key
@@ -247,7 +255,7 @@ impl Intake {
             || header.shard >= 4096
         {
             let why =
-                format!("a copy from another node does not match its header (version {})", header.version);
+                format!("a replica from another node does not match its header (version {})", header.version);
             return Err(SpoolError::Damaged { path: id.file_name().into(), why });
         }
         let mut state = self.lock();
@@ -259,8 +267,8 @@ impl Intake {
         Ok(true)
     }
 
-    /// When this returns, the entries are on the disk, and the data server may find them. One sync for all but the large
-    /// ones.
+    /// Writes entries. When this returns, they are on disk and visible to the data server. All but the large
+    /// ones share one sync.
     fn put_all(&self, files: &[(&Header, &[u8])]) -> Vec<Result<(), SpoolError>> {
         let mut put: Vec<Result<(), SpoolError>> = Vec::new();
         let (mut places, mut records) = (Vec::new(), Vec::new());
@@ -284,18 +292,18 @@ impl Intake {
         put
     }
 
-    /// False when the entry is committed, or nobody needs it any more.
+    /// Returns whether the entry is still needed, that is, neither committed nor deleted.
     pub fn needs(&self, shard: u16, id: EntryId) -> Result<bool, SpoolError> {
         let found = self.current()?.find(&self.spool, shard, id);
         Ok(matches!(found, Some((_, None | Some(Fate::Forwarded)))))
     }
 
-    /// True when it waits here, or is committed and not yet deleted everywhere.
+    /// Returns whether the entry is pending here, or is committed but not yet deleted on all nodes.
     pub fn stands(&self, shard: u16, id: EntryId) -> bool {
         self.current().is_ok_and(|state| state.find(&self.spool, shard, id).is_some())
     }
 
-    /// An entry of this place in the order; `None` = it is not here any more.
+    /// Reads a pending entry. Returns `None` if it is no longer pending here.
     pub fn read(&self, shard: u16, id: EntryId) -> Result<Option<Stored>, SpoolError> {
         let found = self.current()?.find(&self.spool, shard, id);
         let Some((entry, None)) = found else { return Ok(None) };
@@ -305,13 +313,14 @@ impl Intake {
         }
     }
 
-    /// Entries to process of a shard, in acceptance order.
+    /// Returns a shard's pending entries in acceptance order.
     pub fn entries(&self, shard: u16) -> Result<Vec<Entry>, SpoolError> {
         let records = self.current()?.waiting(shard);
         self.spool.with_files(shard, records)
     }
 
-    /// Entries of the journal that have waited since before then, of shards that are `wanted`.
+    /// Returns the journal entries that have been pending since before `cutoff`, in the shards that
+    /// `includes_shard` selects.
     pub fn waiting_since(&self, then: Instant, is_wanted: impl Fn(u16) -> bool) -> Vec<Entry> {
         let state = self.lock();
         let waits = |record: &&Record| record.fate.is_none() && record.since < then;
@@ -319,7 +328,8 @@ impl Intake {
         old.filter(|entry| is_wanted(entry.shard)).cloned().collect()
     }
 
-    /// What the data server has committed and is not deleted everywhere yet.
+    /// Returns the entries that the data server has committed and that have not been deleted on all nodes
+    /// yet.
     pub fn done(&self, quiet: &mut Quiet) -> Result<Vec<Entry>, SpoolError> {
         let state = self.current()?;
         let is_done = |record: &&Record| record.fate == Some(Fate::Done);
@@ -330,7 +340,7 @@ impl Intake {
         Ok(done)
     }
 
-    /// With what the data server has noted until now.
+    /// Locks the state and applies the data server's latest status updates.
     fn current(&self) -> Result<MutexGuard<'_, State>, SpoolError> {
         let mut state = self.lock();
         self.read_notes(&mut state, &self.journal.segments())?;
@@ -352,8 +362,8 @@ impl Intake {
         Ok(())
     }
 
-    /// From time to time: lets go of what the journal needs no more. `now`: all of it, before this process ends; the next one
-    /// may be of a version that does not read it.
+    /// Removes journal segments that are no longer needed; call it periodically. `force` removes all of them
+    /// and is for shutdown, because the next process may be a version that cannot read the journal.
     pub fn tidy(&self, now: bool) -> Result<(), SpoolError> {
         let (ripe, mut outcome) = self.journal.ripe(now);
         outcome = outcome.and(self.restore_old(now));
@@ -379,7 +389,7 @@ impl Intake {
         outcome
     }
 
-    /// Gives what is left in a segment files of its own, and deletes it.
+    /// Moves a segment's remaining entries to their own files and deletes the segment.
     fn clear(&self, segment: &Arc<Segment>) -> Result<(), SpoolError> {
         let left: Vec<(Entry, Option<Fate>)> = {
             let mut state = self.lock();
@@ -403,7 +413,8 @@ impl Intake {
         let mut state = self.lock();
         left.iter().for_each(|(entry, _)| drop(state.records.remove(&(entry.shard, entry.id))));
         segment.remove()?;
-        // From now on the data server moves the files itself. What it noted just before:
+        // From now on, the data server moves the files itself. Apply the status updates that it wrote just
+        // before.
         for ((shard, id), fate) in segment.news()? {
             match self.spool.entry(shard, id) {
                 entry if fate == Fate::Done => self.spool.done(&entry)?,
@@ -417,12 +428,12 @@ impl Intake {
         segment.remove_notes()
     }
 
-    /// Deletes an entry and gives its room back.
+    /// Deletes an entry and releases its space.
     pub fn delete(&self, entry: &Entry) -> Result<(), SpoolError> {
         self.delete_all(std::slice::from_ref(entry))
     }
 
-    /// The same of many.
+    /// Deletes several entries and releases their space.
     pub fn delete_all(&self, entries: &[Entry]) -> Result<(), SpoolError> {
         let mut noted: Vec<(Arc<Segment>, Vec<Whose>)> = Vec::new();
         let mut files = Vec::new();
@@ -433,7 +444,7 @@ impl Intake {
             match (record, noted.last_mut()) {
                 (Some(segment), Some((last, places))) if last == segment => places.push(place),
                 (Some(segment), _) => noted.push((segment.clone(), vec![place])),
-                // It has got a file of its own since.
+                // The entry has since been moved to its own file.
                 (None, _) if !entry.has_file() => {
                     files.extend(
                         ["work", "done"].map(|folder| self.spool.file(folder, entry.shard, entry.id)),
@@ -445,21 +456,21 @@ impl Intake {
         }
         drop(state);
         for (segment, places) in noted {
-            // This node's data server may take the shard over, and need not look at them.
+            // The local data server may take over the shard, and can then skip these entries.
             if let Err(error) = segment.note(Fate::Deleted, &places) {
-                tracing::debug!(%error, "entries that are over may be looked at again");
+                tracing::debug!(%error, "cannot mark entries as deleted; they may be read again");
             }
         }
         files.iter().try_for_each(|entry| remove(entry.path()))
     }
 
-    /// Entries and bytes that wait or are not yet deleted.
+    /// Returns the number and total content bytes of the entries that are pending or not yet deleted.
     pub fn waiting(&self) -> (u64, u64) {
         let state = self.lock();
         (state.sizes.len() as u64, state.bytes)
     }
 
-    /// When the oldest of those entries was received, Unix milliseconds.
+    /// Returns the receive time of the oldest entry in the backlog, in Unix milliseconds.
     pub fn oldest_receive_ms(&self) -> Option<i64> {
         self.lock().sizes.keys().map(|(_, id)| id.receive_ms).min()
     }
@@ -477,12 +488,12 @@ impl State {
         self.bytes = self.bytes + bytes - old.map_or(0, |old| old.0);
     }
 
-    /// They are on the disk.
+    /// Records journal entries that are now on disk.
     fn hold(&mut self, entries: &[Entry]) {
         let since = Instant::now();
         for entry in entries {
             let place = (entry.shard, entry.id);
-            // Another node may have said meanwhile that it is over.
+            // Another node may have requested the entry's deletion in the meantime.
             if self.sizes.contains_key(&place) {
                 let fate = self.early.remove(&place);
                 self.records.insert(place, Record { entry: entry.clone(), since, fate });
@@ -490,18 +501,19 @@ impl State {
         }
     }
 
-    /// The entry, and what became of it if it does not wait; `None` = it is not here.
+    /// Returns an entry and its status (`None` while it is pending), or `None` if the entry is not in this
+    /// spool.
     fn find(&self, spool: &Spool, shard: u16, id: EntryId) -> Option<(Entry, Option<Fate>)> {
         if let Some(record) = self.records.get(&(shard, id)) {
             return Some((record.entry.clone(), record.fate));
         }
         let stands = |folder| Some(spool.file(folder, shard, id)).filter(|entry| entry.path().exists());
-        // Only what is noted can wait in a file.
+        // Only indexed entries can be pending in a file.
         let waits = if self.sizes.contains_key(&(shard, id)) { stands("work") } else { None };
         waits.map(|entry| (entry, None)).or_else(|| Some((stands("done")?, Some(Fate::Done))))
     }
 
-    /// Those of the journal, in their order.
+    /// Returns a shard's pending journal entries in acceptance order.
     fn waiting(&self, shard: u16) -> Vec<Entry> {
         let of_shard = self.records.range((shard, EntryId::MIN)..=(shard, EntryId::MAX));
         let waits = of_shard.filter(|(_, record)| record.fate.is_none());
@@ -520,10 +532,10 @@ impl State {
 
     fn check(&self, spool: &Spool, size: usize) -> Result<(), SpoolError> {
         if self.bytes + size as u64 > spool.limits.bytes {
-            return Err(SpoolError::Full("its limit of bytes is reached"));
+            return Err(SpoolError::Full("size limit reached"));
         }
         if self.sizes.len() as u64 >= spool.limits.entries {
-            return Err(SpoolError::Full("its limit of entries is reached"));
+            return Err(SpoolError::Full("entry limit reached"));
         }
         Ok(())
     }
@@ -535,7 +547,7 @@ impl State {
             self.reserved = reserved;
         }
         self.sequence += 1;
-        // Acceptance order never runs backwards, whatever a new leader's clock says.
+        // Acceptance order must be monotonic, even if a new master's clock is behind.
         self.last_ms = self.last_ms.max(now_ms);
         Ok(EntryId { receive_ms: self.last_ms, receiver, sequence: self.sequence })
     }

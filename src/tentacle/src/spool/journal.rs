@@ -1,8 +1,9 @@
-//! The journal: accepted entries, one after another, in files that are synced once for all that come together.
+//! The journal: an append-only log of accepted entries, in which concurrent appends share one sync.
 //!
-//! An entry costs no file of its own. The data server reads the journal as it grows, and both servers note in it what became
-//! of each entry. A **segment** goes as soon as none of its entries is needed any more. What still waits when it is [`KEPT`]
-//! old gets a file of its own, so that a few entries do not hold many others.
+//! Entries in the journal need no file of their own. The data server tails the journal, and both servers
+//! record the status of each entry in a status log. A **segment** is deleted as soon as none of its entries
+//! is needed. Entries that are still pending [`CLOSED_SEGMENT_RETENTION`] after their segment was closed are
+//! moved to their own files, so that a few entries do not pin many others.
 
 use super::disk::{make_folder, sync_folder};
 use super::entry::Place;
@@ -14,10 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-/// A segment is closed after so long, or when it is so large.
+/// Age and size at which a segment is closed.
 const SEGMENT: Duration = Duration::from_secs(10);
 const SEGMENT_BYTES: u64 = 64 << 20;
-/// How long a closed segment waits for its entries: most databases are back by then.
+/// How long a closed segment is kept for its pending entries. Most database outages end within this time.
 pub(super) const KEPT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
@@ -25,7 +26,7 @@ pub(super) struct Journal {
     root: PathBuf,
     boot: String,
     state: Mutex<State>,
-    /// Somebody has synced, or given it up.
+    /// Notified when a sync has finished or failed.
     synced: Condvar,
 }
 
@@ -34,38 +35,40 @@ struct State {
     open: Part,
     closed: Vec<Part>,
     number: u64,
-    /// Groups of records since the start: written, and synced.
+    /// Number of appends since startup that have been written, and that have been synced.
     written: u64,
     synced: u64,
-    /// One of the waiting threads syncs for all.
+    /// Whether one of the waiting threads is syncing on behalf of all.
     is_syncing: bool,
-    /// Groups that the disk refused: above the first number, up to the second.
+    /// Ranges of appends whose sync failed (start exclusive, end inclusive).
     lost: Vec<(u64, u64)>,
 }
 
-/// A segment, and how it stands with it. Whoever holds an entry of it holds the segment, too.
+/// A segment and its write state. Every handle to one of its entries also holds a reference to the segment.
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) segment: Arc<Segment>,
     bytes: u64,
-    /// When it was opened, then when it was closed.
+    /// When the segment was opened or, once closed, when it was closed.
     since: Instant,
-    /// The disk refused something. The kernel says so once, and takes what it could not write for written from then on.
+    /// Whether a sync has failed. The kernel reports the error only once and then treats the unwritten data
+    /// as written.
     is_doubtful: bool,
-    /// Something was cut off its end, which the data server may have read already: nothing may follow there.
+    /// Whether the segment was truncated after a failed write. The data server may already have read the
+    /// removed bytes, so nothing more may be appended.
     is_cut: bool,
-    /// Held while entries come that nobody has noted yet.
+    /// Cloned by each append whose entries have not been indexed yet.
     coming: Arc<()>,
 }
 
-/// Entries that are on the disk. Their segment stays until this is dropped.
+/// Entries that are on disk. Their segment is not removed until this value is dropped.
 #[derive(Debug)]
 pub(super) struct Appended {
     pub(super) entries: Vec<Entry>,
     _coming: Arc<()>,
 }
 
-/// Another one after each start of the machine; empty = not known.
+/// Returns the kernel's boot ID, which changes with every boot, or an empty string if it is unknown.
 pub(super) fn this_boot() -> String {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     id.chars().filter(char::is_ascii_alphanumeric).collect()
@@ -97,10 +100,10 @@ impl Part {
 }
 
 impl Journal {
-    /// Begins a segment behind those that there are.
+    /// Opens the journal with a new segment that is numbered after `last`.
     #[expect(
         clippy::disallowed_methods,
-        reason = "no segment may have the name of one that somebody still reads"
+        reason = "a new segment must not reuse the name of one that is still being read"
     )]
     pub(super) fn open(root: &Path, last: u64) -> Result<Journal, SpoolError> {
         make_folder(&root.join(FOLDER))?;
@@ -113,7 +116,7 @@ impl Journal {
         Ok(Journal { root: root.to_owned(), boot, state: Mutex::new(state), synced: Condvar::new() })
     }
 
-    /// Adds entries; when this returns, they are on the disk.
+    /// Appends entries. On success, they are on disk.
     pub(super) fn append(&self, entries: &[(u16, EntryId, Vec<u8>)]) -> Result<Appended, SpoolError> {
         let mut records = Vec::with_capacity(entries.iter().map(|(.., bytes)| HEAD + bytes.len()).sum());
         let mut places = Vec::with_capacity(entries.len());
@@ -130,7 +133,7 @@ impl Journal {
         }
         let (segment, begin) = (state.open.segment.clone(), state.open.bytes);
         if let Err(error) = segment.file().write_all(&records) {
-            // If that fails, too, the next start finds half a record there.
+            // If the truncation also fails, recovery finds a partial record at the next start.
             let _ = segment.file().set_len(begin);
             state.open.is_cut = true;
             return Err(SpoolError::io("write", segment.path(), error));
@@ -143,19 +146,19 @@ impl Journal {
                 state = self.synced.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
-            // Everything that has come until now goes with it.
+            // This sync covers everything that has been written so far.
             state.is_syncing = true;
             let (open, upto) = (state.open.segment.clone(), state.written);
             drop(state);
             let done = open.file().sync_data();
             state = self.lock();
-            // What came meanwhile may have been refused, too.
+            // After a failed sync, appends made in the meantime may be lost too.
             let upto = if done.is_ok() { upto } else { state.written };
             state.settle(upto, done.is_ok());
             self.synced.notify_all();
         }
         if state.lost.iter().any(|(from, to)| (from + 1..=*to).contains(&number)) {
-            return Err(SpoolError::io("sync", segment.path(), io::Error::other("the disk refused it")));
+            return Err(SpoolError::io("sync", segment.path(), io::Error::other("the disk reported a write error")));
         }
         let entry = |((shard, id, _), (at, length)): (&(u16, EntryId, Vec<u8>), (u64, u32))| Entry {
             id: *id,
@@ -165,8 +168,8 @@ impl Journal {
         Ok(Appended { entries: entries.iter().zip(places).map(entry).collect(), _coming: coming })
     }
 
-    /// Closes the segment if it is time, and gives out those that are to go, also where there is no room for another one.
-    /// `now`: all of them, for this is the end.
+    /// Rotates the open segment if it is due, and returns the segments that can be removed, even if there is
+    /// no space for a new segment. `force` returns all of them and is for shutdown.
     pub(super) fn ripe(&self, now: bool) -> (Vec<Part>, Result<(), SpoolError>) {
         let state = self.lock();
         let closed = match state.open.is_over() || (now && state.open.bytes > 0) {
@@ -179,18 +182,19 @@ impl Journal {
         (self.lock().closed.extract_if(.., is_ripe).collect(), closed)
     }
 
-    /// It could not go yet.
+    /// Puts back a segment that could not be removed yet.
     pub(super) fn back(&self, part: Part) {
         self.lock().closed.push(part);
     }
 
-    /// Those that hold entries.
+    /// Returns all segments that may hold entries.
     pub(super) fn segments(&self) -> Vec<Arc<Segment>> {
         let state = self.lock();
         state.closed.iter().chain([&state.open]).map(|part| part.segment.clone()).collect()
     }
 
-    /// Begins another segment. Whoever waits for this one must not have to look for a file that is gone: it is synced first.
+    /// Closes the open segment and starts a new one. Syncs the old segment first, so that threads waiting for
+    /// it do not depend on a file that may be deleted.
     fn close<'a>(&'a self, mut state: MutexGuard<'a, State>) -> Result<MutexGuard<'a, State>, SpoolError> {
         while state.is_syncing {
             state = self.synced.wait(state).unwrap_or_else(PoisonError::into_inner);

@@ -1,26 +1,29 @@
-//! Folders in which nothing has happened. A spool has thousands, and listing one costs ten times what a look at its time does.
+//! Cache of unchanged directories. A spool has thousands of directories, and listing one costs ten times as
+//! much as reading its modification time.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
-/// The clock of a folder is coarse: one that changed a moment ago may change again without saying so.
+/// Minimum age of a modification time before it is trusted. Directory timestamps are coarse, so a second
+/// change shortly after the first may leave the time unchanged.
 const SETTLED: Duration = Duration::from_secs(1);
 
-/// When folders had changed last, in which nothing was left to do; by shard.
+/// Modification times, by shard, of the directories that had no work left at their last scan.
 #[derive(Debug, Default)]
 pub struct Quiet(HashMap<u16, SystemTime>);
 
-/// A folder that is looked through.
+/// A directory scan in progress.
 #[derive(Debug)]
 pub struct Look {
     shard: u16,
-    /// If it has not changed when this is over, its time says so.
+    /// The directory's modification time, if it is old enough that any further change will alter it.
     changed: Option<SystemTime>,
 }
 
 impl Quiet {
-    /// Before a folder is looked through that changed at this time; `None` = it is as it was.
-    #[expect(clippy::disallowed_methods, reason = "the system's clock sets the times of folders")]
+    /// Starts the scan of a directory whose modification time is `modified`. Returns `None` if the directory
+    /// is unchanged and needs no scan.
+    #[expect(clippy::disallowed_methods, reason = "directory timestamps come from the system clock")]
     pub fn look(&self, shard: u16, changed: Option<SystemTime>) -> Option<Look> {
         self.look_at(shard, changed, SystemTime::now())
     }
@@ -33,7 +36,7 @@ impl Quiet {
         Some(Look { shard, changed: changed.filter(is_settled) })
     }
 
-    /// It was looked through. `is_over`: nothing in it is left to do.
+    /// Finishes a scan. `is_drained` means that the directory has no work left.
     pub fn looked(&mut self, look: &Look, is_over: bool) {
         match look.changed.filter(|_| is_over) {
             Some(changed) => self.0.insert(look.shard, changed),
@@ -54,7 +57,7 @@ mod tests {
             (5_000, 5_500, true, false),
             (5_000, 6_001, true, true),
             (5_001, 9_000, false, false),
-            // A clock that was set back.
+            // The clock was set back.
             (5_002, 4_000, true, false),
         ] {
             let look = quiet.look_at(1, Some(at(changed)), at(now)).unwrap();

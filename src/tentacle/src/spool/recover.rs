@@ -1,4 +1,5 @@
-//! What an earlier process has left in the journal: entries that still wait get files of their own before anybody works.
+//! Journal recovery: moves the pending entries that a previous process left in the journal to their own files
+//! before processing starts.
 
 use super::disk::{make_folder, remove, sync_all};
 use super::entry::{Stored, decode};
@@ -9,29 +10,31 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::PathBuf;
 
-/// In place of the boot, in the name of a segment whose entries a failed sync has left in doubt.
+/// Replaces the boot ID in the name of a segment whose entries may not be durable because a sync failed.
 const DOUBTFUL: &str = "doubtful";
-/// Keys of committed reports are kept for a day longer.
+/// Maximum age of a recoverable entry, in milliseconds. The keys of committed reports are retained for one
+/// day longer.
 const KNOWN_MS: i64 = 6 * 86_400_000;
 
-/// A segment of an earlier process.
+/// A segment written by a previous process.
 #[derive(Debug)]
 pub(super) struct Old {
     path: PathBuf,
     number: u64,
-    /// Its entries have files of their own, as earlier versions gave them: the journal is there for power cuts alone, and
-    /// there was none since.
+    /// Whether the segment is redundant: an older version wrote it, whose entries also have their own files
+    /// and whose journal only protects against power failures, and the machine has not rebooted since.
     is_spare: bool,
-    /// A sync has failed since: its entries are written anew.
+    /// Whether a sync has failed since, so that the entries must be rewritten.
     is_doubtful: bool,
-    /// What became of them, as far as that is known.
+    /// Status of the entries, as far as it is known.
     fates: HashMap<Whose, Fate>,
-    /// Nothing in it is needed any more.
+    /// Whether nothing in the segment is needed any more.
     is_over: bool,
 }
 
 impl Old {
-    /// The next start must not trust a sync.
+    /// Renames the segment after a failed sync, so that the next start rewrites its entries instead of
+    /// trusting a sync.
     fn doubt(&mut self) -> Result<(), SpoolError> {
         let doubtful = self.path.with_file_name(format!("{DOUBTFUL}-{:016x}", self.number));
         fs::rename(&self.path, &doubtful).map_err(|e| SpoolError::io("rename", &self.path, e))?;
@@ -40,12 +43,13 @@ impl Old {
     }
 }
 
-/// `now_ms` is cluster time, 0 = not known. Returns the last number of a segment, and those for which there was no room.
+/// Recovers the journal. `now_ms` is cluster time, or 0 if unknown. Returns the highest segment number, and
+/// the segments that could not be restored for lack of space.
 pub(super) fn recover(spool: &Spool, now_ms: i64) -> Result<(u64, Vec<Old>), SpoolError> {
     let mut old = look(spool)?;
     let last = old.iter().map(|segment| segment.number).max().unwrap_or(0);
     restore(spool, &mut old, now_ms).1?;
-    // Notes on segments that are gone.
+    // Remove the status logs of deleted segments.
     let folder = spool.root.join("done");
     for file in fs::read_dir(&folder).map_err(|e| SpoolError::io("list", &folder, e))?.flatten() {
         let name = file.file_name();
@@ -76,11 +80,12 @@ fn look(spool: &Spool) -> Result<Vec<Old>, SpoolError> {
     Ok(old)
 }
 
-/// Entries that got files again, and their bytes.
+/// Headers and content sizes of the entries that were restored to files.
 type Made = Vec<(Header, u64)>;
 
-/// Gives what waits in these segments files, and deletes them; those for which there is no room stay in the list. An entry that
-/// had been committed before a power cut comes once more; its key tells.
+/// Writes the pending entries of these segments to files and deletes the segments. Segments that do not fit
+/// on the disk stay in the list. An entry that was committed before a power failure is restored too, and is
+/// deduplicated by its report key.
 pub(super) fn restore(spool: &Spool, old: &mut Vec<Old>, now_ms: i64) -> (Made, Result<(), SpoolError>) {
     let (mut made, mut outcome) = (Vec::new(), Ok(()));
     if old.is_empty() {
@@ -90,16 +95,16 @@ pub(super) fn restore(spool: &Spool, old: &mut Vec<Old>, now_ms: i64) -> (Made, 
         let restored = if segment.is_spare { Ok(()) } else { restore_one(spool, segment, now_ms, &mut made) };
         segment.is_over = restored.is_ok();
         match restored {
-            // The rest makes room.
+            // Not fatal: processing the other entries frees space.
             Err(error @ SpoolError::Full(_)) => {
-                tracing::error!(%error, segment = %segment.path.display(), "accepted files wait in the journal");
+                tracing::error!(%error, segment = %segment.path.display(), "not enough space to restore accepted files; they remain in the journal");
             }
             restored => outcome = outcome.and(restored),
         }
     }
     if !made.is_empty() {
         spool.tell();
-        tracing::info!(entries = made.len(), "accepted files of an earlier process wait again");
+        tracing::info!(entries = made.len(), "restored pending files from the previous process's journal");
     }
     let synced = sync_all(&spool.root);
     for segment in old.iter_mut().filter(|segment| segment.is_over) {
@@ -118,15 +123,15 @@ fn restore_one(spool: &Spool, segment: &Old, now_ms: i64, made: &mut Made) -> Re
         let odd = |why: &str| SpoolError::Damaged { path: path.clone(), why: why.to_owned() };
         let stored = match part {
             Part::Entry(entry) => decode(entry.to_vec(), path),
-            Part::Odd(_) => Err(odd("bytes between two records")),
+            Part::Odd(_) => Err(odd("invalid bytes between two records")),
         };
-        // Longer ago nobody knows any more whether it was committed.
+        // For older entries, it is no longer known whether they were committed.
         let is_old = |stored: &Stored| stored.header.receive_ms + KNOWN_MS < now_ms;
         let (header, size) = match stored {
             Ok(stored) if !is_old(&stored) => (stored.header, stored.content.len() as u64),
             other => {
-                let error = other.err().unwrap_or_else(|| odd("an entry that is older than six days"));
-                tracing::warn!(%error, bytes = raw.len(), "a part of the journal is set aside");
+                let error = other.err().unwrap_or_else(|| odd("entry is older than six days"));
+                tracing::warn!(%error, bytes = raw.len(), "moving part of the journal to bad/");
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
                 let reason = serde_json::json!({ "version": 1, "error": error.to_string() });
                 spool.set_aside(&format!("journal-{name}"), raw, &reason.to_string())?;
@@ -135,17 +140,17 @@ fn restore_one(spool: &Spool, segment: &Old, now_ms: i64, made: &mut Made) -> Re
         };
         let (entry, done) =
             ["work", "done"].map(|folder| spool.file(folder, header.shard, header.id())).into();
-        // The file may hold what it held before it was taken over.
+        // A reused file may still hold the content of its previous entry.
         let holds_it = |entry: &Entry| entry.read().is_ok_and(|stored| stored.header.id() == entry.id);
         let entry = match segment.fates.get(&(header.shard, header.id())) {
             Some(Fate::Deleted | Fate::Forwarded) => continue,
-            // Other nodes may still have it.
+            // Other nodes may still hold a replica.
             Some(Fate::Done) => done,
             None if holds_it(&done) || (holds_it(&entry) && !segment.is_doubtful) => continue,
             None => entry,
         };
         if let Err(error) = spool.write_file(entry.path(), raw, segment.is_doubtful) {
-            // Half an entry would be taken for a damaged one.
+            // A partially written entry would be treated as corrupt.
             remove(entry.path())?;
             return Err(error);
         }
@@ -154,23 +159,25 @@ fn restore_one(spool: &Spool, segment: &Old, now_ms: i64, made: &mut Made) -> Re
     Ok(())
 }
 
-/// A part of a segment: an entry, or what is none.
+/// A part of a segment: an entry or invalid bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Part<'a> {
-    /// An entry as it would lie in its own file; whether it is whole, its checksum says.
+    /// An encoded entry, as it would be stored in its own file. Its checksum has not been verified yet.
     Entry(&'a [u8]),
     /// Bytes between two records that belong to neither.
     Odd(&'a [u8]),
 }
 
-/// PURE: the records of a segment. What a power cut has left of the last one is left out: nobody was told that it stands.
+/// Splits a segment into records (pure function). A final record that was torn by a power failure is omitted,
+/// because it was never acknowledged.
 pub(super) fn parts(mut bytes: &[u8]) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     while bytes.len() > HEAD {
         let length = bytes[4..HEAD].try_into().map_or(0, u32::from_le_bytes) as usize;
         let is_record = bytes.starts_with(MARK) && length <= bytes.len() - HEAD;
         let end = if is_record { HEAD + length } else { 0 };
-        // Behind a record there is another one, or nothing. An entry may hold a mark of its own.
+        // A record must be followed by another record or by the end of the segment, because an entry's
+        // content may itself contain the magic bytes.
         let is_sure = is_record && (bytes.len() - end < MARK.len() || bytes[end..].starts_with(MARK));
         let next = || bytes[1..].windows(MARK.len()).position(|window| window == MARK).map(|at| at + 1);
         match is_sure {
@@ -182,7 +189,7 @@ pub(super) fn parts(mut bytes: &[u8]) -> Vec<Part<'_>> {
                     continue;
                 }
                 None if !is_record => break,
-                // Only what follows it is damaged.
+                // The record is intact; only the bytes after it are corrupt.
                 _ => {}
             },
         }
@@ -212,13 +219,13 @@ mod tests {
         middle[0] = 0;
         let all = [first.as_slice(), &middle, &last].concat();
         assert_eq!(parts(&all), [Part::Entry(b"first"), Part::Odd(&middle), Part::Entry(b"last")]);
-        // What looks like a record within an entry is none.
+        // Bytes inside an entry that look like a record are not treated as one.
         let sly = [record(b"x"), record(b"y")].concat();
         assert_eq!(parts(&[record(&sly), last.clone()].concat()), [Part::Entry(&sly), Part::Entry(b"last")]);
     }
 
     proptest! {
-        /// Wherever a power cut ends the file: every whole record is found, and nothing else.
+        /// Wherever a power failure truncates the file, exactly the complete records are found.
         #[test]
         fn a_torn_tail_costs_one_record(entries in prop::collection::vec(prop::collection::vec(0u8..60, 1..60), 1..12), cut in 0usize..800) {
             let records: Vec<Vec<u8>> = entries.iter().map(|entry| record(entry)).collect();

@@ -1,11 +1,13 @@
-//! A segment of the journal as both servers see it: records, and notes of what became of them.
+//! Journal segment format, shared by the Tentacle server and the data server: records, and a log of their
+//! status.
 //!
-//! | file | what |
+//! | file | content |
 //! |---|---|
-//! | `journal/log<boot>-<number>` | a list of records: `ESJ1`, the length of the entry as four bytes, the lowest first, then the entry |
-//! | `done/log<boot>-<number>` | a list of notes of 32 bytes, see [`Fate`]; both servers add to it, and nobody syncs it |
+//! | `journal/log<boot>-<number>` | records: `ESJ1`, the entry's length (4 bytes, little-endian), the entry |
+//! | `done/log<boot>-<number>` | status log: 32-byte updates (see [`EntryStatus`]), appended by both servers and never synced |
 //!
-//! After a power cut the notes count for nothing: an entry that was committed comes again, and its key tells.
+//! After a power failure, the status log is ignored. A committed entry is then processed again and
+//! deduplicated by its report key.
 
 use super::entry::Place;
 use super::{Entry, EntryId, SpoolError};
@@ -20,44 +22,44 @@ use std::sync::{Arc, OnceLock};
 
 pub(super) const FOLDER: &str = "journal";
 const NOTES: &str = "done";
-/// Begins the names of segments whose entries have no files of their own.
+/// Name prefix of segments whose entries do not also have their own files.
 const NAME: &str = "log";
 pub(super) const MARK: &[u8; 4] = b"ESJ1";
 pub(super) const HEAD: usize = 8;
-/// Read at a time; no record is longer.
+/// Number of bytes read at a time. No record is longer.
 const WINDOW: usize = 2 << 20;
 const NOTE_BYTES: usize = 32;
 
-/// What became of an entry.
+/// Status of a journal entry that is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// Its samples are committed; other nodes may still have it.
+    /// The entry's samples are committed. Other nodes may still hold a replica.
     Done = 1,
-    /// Nobody needs it any more.
+    /// The entry is no longer needed.
     Deleted = 2,
-    /// It lies in `forward`, on its way to another shard.
+    /// The entry has been copied to `forward`, to be moved to another shard.
     Forwarded = 3,
 }
 
-/// A shard, and an entry in it.
+/// A shard and the ID of an entry in it.
 pub(super) type Whose = (u16, EntryId);
-/// What became of it.
+/// One record of the status log.
 type Note = (Whose, Fate);
 
-/// One file of the journal, opened.
+/// An open journal file.
 #[derive(Debug)]
 pub(super) struct Segment {
     path: PathBuf,
     file: File,
     notes_path: PathBuf,
     notes: OnceLock<File>,
-    /// So far the tentacle server has read the notes.
+    /// Offset up to which the Tentacle server has read the status log.
     seen: AtomicU64,
 }
 
 impl PartialEq for Segment {
     fn eq(&self, other: &Segment) -> bool {
-        // Asked for each entry: comparing paths part by part takes long.
+        // Called for every entry, so avoid the slow component-wise comparison of paths.
         std::ptr::eq(self, other) || self.path.as_os_str() == other.path.as_os_str()
     }
 }
@@ -68,7 +70,7 @@ fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SpoolError
     move |error| SpoolError::io(action, path, error)
 }
 
-/// Names of the segments that there are, the oldest first.
+/// Returns the names of all segments, oldest first.
 pub(super) fn names(root: &Path) -> Result<Vec<String>, SpoolError> {
     let folder = root.join(FOLDER);
     let files = match fs::read_dir(&folder) {
@@ -84,12 +86,13 @@ pub(super) fn names(root: &Path) -> Result<Vec<String>, SpoolError> {
     Ok(names)
 }
 
-/// In 16 hex digits.
+/// Returns the number in a segment's name, as 16 hex digits.
 fn number(name: &str) -> &str {
     name.rsplit_once('-').map_or("", |(_, number)| number)
 }
 
-/// The boot in which a segment was written; `None` = its entries have files of their own.
+/// Returns the boot ID under which a segment was written, or `None` if the segment's entries also have their
+/// own files.
 pub(super) fn boot_of(name: &str) -> Option<&str> {
     Some(name.strip_prefix(NAME)?.rsplit_once('-')?.0)
 }
@@ -100,7 +103,7 @@ impl Segment {
         Segment::at(root, &name, File::options().read(true).append(true).create(true))
     }
 
-    /// Opens one to read it.
+    /// Opens a segment for reading.
     pub(super) fn open(root: &Path, name: &str) -> Result<Arc<Segment>, SpoolError> {
         Segment::at(root, name, File::options().read(true))
     }
@@ -120,12 +123,13 @@ impl Segment {
         &self.file
     }
 
-    /// The tentacle server has deleted it; what was left has a file of its own. It can still be read.
+    /// Returns whether the Tentacle server has deleted the segment. Its remaining entries then have their own
+    /// files, but this handle can still be read.
     pub(super) fn is_gone(&self) -> bool {
         self.file.metadata().is_ok_and(|file| file.nlink() == 0)
     }
 
-    /// Its notes go with [`Segment::remove_notes`].
+    /// Deletes the segment file. Use [`Segment::remove_status_log`] to delete its status log.
     pub(super) fn remove(&self) -> Result<(), SpoolError> {
         super::remove(&self.path)
     }
@@ -137,7 +141,7 @@ impl Segment {
     pub(super) fn read(&self, at: u64, length: u32) -> Result<Vec<u8>, SpoolError> {
         let mut bytes = vec![0; length as usize];
         let read = self.file.read_exact_at(&mut bytes, at).map_err(|error| match error.kind() {
-            // It was cut off again, before anybody was told that it stands.
+            // The record was truncated after a failed write, before it was acknowledged.
             io::ErrorKind::UnexpectedEof => io::ErrorKind::NotFound.into(),
             _ => error,
         });
@@ -145,7 +149,8 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// Entries of whole records from a place on, which moves behind them; each with the place of its record.
+    /// Calls `visit` with the offset and entry of each complete record from `offset` onwards, and advances
+    /// `offset` past them.
     pub(super) fn entries(
         self: &Arc<Segment>,
         at: &mut u64,
@@ -180,7 +185,7 @@ impl Segment {
         SpoolError::Damaged { path: self.path.clone(), why: format!("{why} at byte {at}") }
     }
 
-    /// `None` = nobody has made a note yet.
+    /// Opens the status log, creating it if `create` is set. Returns `None` if it does not exist.
     fn notes_file(&self, is_made: bool) -> Result<Option<&File>, SpoolError> {
         if let Some(file) = self.notes.get() {
             return Ok(Some(file));
@@ -194,7 +199,7 @@ impl Segment {
         }
     }
 
-    /// Writes down what became of entries, in one piece.
+    /// Appends the status of entries to the status log in a single write.
     pub(super) fn note(&self, fate: Fate, entries: &[Whose]) -> Result<(), SpoolError> {
         let mut notes = Vec::with_capacity(entries.len() * NOTE_BYTES);
         for (shard, id) in entries {
@@ -204,17 +209,17 @@ impl Segment {
             notes.extend_from_slice(&id.receiver.to_le_bytes());
             notes.extend_from_slice(&id.sequence.to_le_bytes());
         }
-        // Nobody would read a new one.
+        // Do not create a status log for a deleted segment: it would never be read.
         let Some(mut file) = self.notes_file(!self.is_gone())? else { return Ok(()) };
         file.write_all(&notes).map_err(io("write", &self.notes_path))
     }
 
-    /// All notes; the last one on an entry counts.
+    /// Reads the whole status log. The last update for each entry wins.
     pub(super) fn fates(&self) -> Result<HashMap<Whose, Fate>, SpoolError> {
         Ok(self.notes_from(0)?.0.into_iter().collect())
     }
 
-    /// Notes that the tentacle server has not seen yet.
+    /// Returns the status updates that the Tentacle server has not read yet.
     pub(super) fn news(&self) -> Result<Vec<Note>, SpoolError> {
         let (notes, upto) = self.notes_from(self.seen.load(Ordering::Relaxed))?;
         self.seen.store(upto, Ordering::Relaxed);
@@ -245,19 +250,19 @@ fn note(bytes: &[u8; NOTE_BYTES]) -> Option<Note> {
     Some(((u16::try_from(head >> 32).ok()?, id), fate))
 }
 
-/// The entry of the first record; `None` = it is not whole yet.
+/// Returns the entry in the first record, or `None` if the record is still incomplete.
 fn first(bytes: &[u8]) -> Result<Option<&[u8]>, &'static str> {
     let Some((head, rest)) = bytes.split_first_chunk::<HEAD>() else { return Ok(None) };
     let length = head[4..].try_into().map_or(0, u32::from_le_bytes) as usize;
     match head.starts_with(MARK) {
-        false => Err("no record"),
-        true if length + HEAD > WINDOW => Err("a record that is too long"),
+        false => Err("invalid record header"),
+        true if length + HEAD > WINDOW => Err("oversized record"),
         true => Ok(rest.get(..length)),
     }
 }
 
-/// Shard and id of an entry, by its header. One that cannot be read has no place here: it gets a file of its own, and is
-/// found to be damaged there.
+/// Parses the shard and ID from an entry's header. An entry whose header cannot be parsed is skipped here; it
+/// is detected as corrupt once it has its own file.
 fn whose(entry: &[u8]) -> Option<Whose> {
     #[derive(Deserialize)]
     struct Header {

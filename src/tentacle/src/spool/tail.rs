@@ -1,24 +1,25 @@
-//! The journal as a data server follows it: what has come since the last look, without a look at any folder of a shard.
+//! Incremental journal reader for the data server: finds new entries without scanning any shard directory.
 
 use super::segment::{Segment, names};
 use super::{Entry, Spool, SpoolError};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// Follows the journal.
+/// Incremental reader of the journal.
 #[derive(Debug)]
 pub struct Tail {
     spool: Spool,
-    /// By name: how far each segment was read.
+    /// Open segments and their read offsets, by segment name.
     segments: HashMap<String, (Arc<Segment>, u64)>,
 }
 
-/// What a look has found.
+/// Result of [`Tail::poll`].
 #[derive(Debug, Default)]
 pub struct Came {
-    /// In the order in which they were accepted, as far as one node accepted them.
+    /// New entries. Those accepted by the same node are in acceptance order.
     pub entries: Vec<Entry>,
-    /// A segment has gone: entries of it that still wait have files of their own, see [`Spool::moved`].
+    /// Whether a segment has been deleted. Its pending entries now have their own files; see
+    /// [`Spool::relocated`].
     pub has_gone: bool,
 }
 
@@ -27,7 +28,8 @@ impl Tail {
         Tail { spool, segments: HashMap::new() }
     }
 
-    /// Entries of shards that are `followed`, since the last look; of `new` ones, all that wait.
+    /// Returns the entries of `followed` shards that were appended since the last poll, and all pending
+    /// entries of `new` shards.
     pub fn look(&mut self, followed: impl Fn(u16) -> bool, new: &HashSet<u16>) -> Result<Came, SpoolError> {
         let root = self.spool.root();
         let names = names(root)?;
@@ -55,8 +57,8 @@ impl Tail {
             *upto = at.max(*upto);
             match read {
                 Err(error @ SpoolError::Damaged { .. }) => {
-                    // The tentacle server gives the rest files of their own.
-                    tracing::debug!(%error, "a segment is not followed");
+                    // The Tentacle server will move the remaining entries to their own files.
+                    tracing::debug!(%error, "skipping the rest of a corrupt journal segment");
                 }
                 read => read?,
             }

@@ -17,7 +17,7 @@ fn entries_come_back_in_acceptance_order_with_what_was_sent() {
     let read: Vec<Stored> =
         spool.entries(0x857).unwrap().iter().map(|entry| spool.read(entry).unwrap()).collect();
     let seen: Vec<(&str, i64)> = read.iter().map(|s| (s.header.name.as_str(), s.header.receive_ms)).collect();
-    // The clock that went back does not put b before a.
+    // Although the clock went backwards, b is not ordered before a.
     assert_eq!(seen, [("a.1.data", 2_000), ("b.1.data", 2_000), ("c.1.data", 3_000)]);
     assert!(read.iter().all(|s| s.content == s.header.name.as_bytes()));
     assert_eq!(spool.entries(1).unwrap(), []);
@@ -101,7 +101,7 @@ fn of_files_that_come_together_each_has_its_own_outcome() {
     for entry in spool.entries(2).unwrap() {
         intake.delete(&entry).unwrap();
     }
-    // One name twice at once: whatever stands is known, until it is deleted.
+    // The same name twice in one batch: both entries are stored, and tracked until they are deleted.
     for entry in spool.entries(4).unwrap() {
         intake.delete(&entry).unwrap();
     }
@@ -123,7 +123,7 @@ fn a_bad_file_is_kept_with_its_reason_and_the_oldest_go() {
         losses[0].deleted + losses[1].deleted
     };
     assert_eq!([refuse("a", b"x"), refuse("a", b"y")], [0, 0]);
-    assert_eq!(fs::read(folder.path().join("bad/a")).unwrap(), b"x", "a reused name replaces nothing");
+    assert_eq!(fs::read(folder.path().join("bad/a")).unwrap(), b"x", "a reused name must not replace the earlier file");
     assert_eq!([refuse("b.reason", b"x"), refuse("c", b"x")], [1, 1]);
     assert_eq!(fs::read_dir(folder.path().join("bad")).unwrap().count(), 4);
     assert_eq!(fs::read(folder.path().join("bad/c.reason")).unwrap(), br#"{"why":"no"}"#);
@@ -155,9 +155,9 @@ fn readiness_names_one_epoch_and_ends_with_the_tentacle_server() {
     let spool = Spool::open(folder.path(), Limits::default()).unwrap();
     assert_eq!(spool.readiness(), marks);
     fs::write(folder.path().join("readiness"), "2\n005 9\n").unwrap();
-    assert!(spool.readiness().is_empty(), "of a version that is not known");
+    assert!(spool.readiness().is_empty(), "an unknown format version is ignored");
     fs::write(folder.path().join("readiness"), "1\nboot another\n005 9\n").unwrap();
-    assert!(spool.readiness().is_empty(), "of before the machine was started");
+    assert!(spool.readiness().is_empty(), "readiness from a previous boot is ignored");
     fs::write(folder.path().join("readiness"), "1\n005 9\nxyz\n006").unwrap();
     assert_eq!(spool.readiness(), [(5, 9)].into());
     Intake::open(spool.clone(), 7).unwrap();
@@ -185,7 +185,7 @@ fn copies_are_checked_and_taken_once() {
     assert!(!intake.take_copy(&header, b"abc").unwrap());
 }
 
-/// Names in the journal, with `from` in place of the boot.
+/// Renames all journal segments, replacing the prefix and boot ID with `to`.
 fn rename_segments(folder: &Path, to: &str) {
     for name in segment::names(folder).unwrap() {
         let number = name.rsplit_once('-').unwrap().1;
@@ -213,7 +213,7 @@ fn a_power_cut_takes_nothing_that_was_accepted() {
     intake.accept("large.1.data", &large, 9, 10).unwrap();
     intake.spool().done(&intake.spool().entries(1).unwrap()[0]).unwrap();
     drop(intake);
-    // Nobody was told that this one stands.
+    // Append a torn record, which was never acknowledged.
     let journal = folder.path().join("journal");
     let path = journal.join(&segment::names(folder.path()).unwrap()[0]);
     let mut file = File::options().append(true).open(path).unwrap();
@@ -222,16 +222,17 @@ fn a_power_cut_takes_nothing_that_was_accepted() {
     rename_segments(folder.path(), "loganotherboot");
 
     let again = reopen(folder.path());
-    // Whether the first one is committed, only its key tells now.
+    // The first entry is pending again; only its report key shows that it was committed.
     let expected =
         ["a.1.data", "b.1.data", "c.1.data"].map(|name| (name.to_owned(), name.repeat(50).into_bytes()));
     assert_eq!(contents(again.spool(), 1), expected);
     assert_eq!(contents(again.spool(), 9), [("large.1.data".to_owned(), large)]);
     assert_eq!(again.waiting().0, 4);
-    assert_eq!(fs::read_dir(journal).unwrap().count(), 1, "the old segment is gone");
+    assert_eq!(fs::read_dir(journal).unwrap().count(), 1, "the old segment is deleted");
 }
 
-/// As earlier versions kept entries: each in a file of its own, and in a journal that is there for power cuts.
+/// Converts the spool to the layout of older versions: each entry has its own file, and the journal only
+/// protects against power failures.
 fn as_earlier(folder: &Path, intake: Intake, boot: &str) {
     let journal = folder.join("journal");
     let records = fs::read(journal.join(&segment::names(folder).unwrap()[0])).unwrap();
@@ -253,7 +254,7 @@ fn what_an_earlier_version_kept_is_found_after_a_power_cut() {
     fs::remove_dir_all(path(2).parent().unwrap()).unwrap();
     fs::write(path(3), b"").unwrap();
     fs::write(path(4), &fs::read(path(4)).unwrap()[..200]).unwrap();
-    // What the file held before it was taken over.
+    // A reused file that still holds its previous content.
     fs::write(path(5), fs::read(path(1)).unwrap()).unwrap();
     let again = reopen(folder.path());
     for (shard, name) in (1..).zip(names) {
@@ -276,7 +277,7 @@ fn entries_that_a_failed_sync_left_in_doubt_are_written_anew() {
     let before = inode(entry.path());
     let again = reopen(folder.path());
     assert_ne!(inode(entry.path()), before);
-    assert_eq!((again.spool().entries(1).unwrap().len(), again.waiting().0), (1, 1), "what is done stays so");
+    assert_eq!((again.spool().entries(1).unwrap().len(), again.waiting().0), (1, 1), "a committed entry stays committed");
 }
 
 #[test]
@@ -294,7 +295,7 @@ fn a_damaged_part_of_the_journal_is_set_aside_and_the_rest_is_used() {
     let again = reopen(folder.path());
     let names: Vec<String> = contents(again.spool(), 1).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["a.1.data", "c.1.data"]);
-    assert_eq!(fs::read_dir(folder.path().join("bad")).unwrap().count(), 2, "with its reason");
+    assert_eq!(fs::read_dir(folder.path().join("bad")).unwrap().count(), 2, "the corrupt record and its reason");
 }
 
 #[test]
@@ -316,15 +317,15 @@ fn what_still_waits_gets_files_of_its_own_and_the_journal_goes() {
     };
     let spool = intake.spool();
     intake.tidy(false).unwrap();
-    assert!(bytes() > 320 * 100, "it is too early");
-    assert_eq!(spool.files(3).unwrap(), [], "none has a file");
+    assert!(bytes() > 320 * 100, "the segment is too young to be removed");
+    assert_eq!(spool.files(3).unwrap(), [], "no entry has its own file yet");
     spool.done_all(&spool.entries(3).unwrap()).unwrap();
     intake.delete_all(&spool.entries(4).unwrap()).unwrap();
     intake.tidy(true).unwrap();
     assert_eq!((bytes(), intake.waiting().0), (0, 280));
     assert_eq!([2, 3, 4].map(|shard| spool.files(shard).unwrap().len()), [40, 0, 0]);
-    assert_eq!(spool.handed_done().unwrap().len(), 40, "other nodes may have them");
-    assert_eq!(fs::read_dir(folder.path().join("done")).unwrap().count(), 1, "the notes are gone");
+    assert_eq!(spool.handed_done().unwrap().len(), 40, "other nodes may still hold replicas");
+    assert_eq!(fs::read_dir(folder.path().join("done")).unwrap().count(), 1, "the status log is deleted");
 }
 
 #[test]
@@ -344,13 +345,14 @@ fn a_data_server_follows_the_journal_and_goes_on_where_a_segment_goes() {
     let (names, came) = look(&[1], &[]);
     assert_eq!(names, "a c");
     assert_eq!(look(&[1], &[]).0, "");
-    // A shard comes: all that waits there, and nothing twice of the others.
+    // For a new shard, all pending entries are returned. Entries of other shards are not repeated.
     intake.accept("e", b"e", 1, 10).unwrap();
     intake.accept("f", b"f", 2, 10).unwrap();
     intake.delete(&spool.entries(2).unwrap()[0]).unwrap();
     assert_eq!(look(&[1], &[2]).0, "e f");
 
-    // The segment goes while two entries are worked on, and one has just been noted.
+    // The segment is deleted while two entries are being processed, just after one of them was marked as
+    // done.
     spool.done(&came.entries[0]).unwrap();
     intake.tidy(true).unwrap();
     assert!(look(&[1], &[]).1.has_gone);
@@ -358,14 +360,14 @@ fn a_data_server_follows_the_journal_and_goes_on_where_a_segment_goes() {
     assert_eq!(spool.read(c).unwrap().content, b"c");
     assert_eq!(spool.moved(c).map(|entry| spool.read(&entry).unwrap().content), Some(b"c".to_vec()));
     spool.done(c).unwrap();
-    assert_eq!(contents(spool, 1).len(), 1, "e alone waits");
+    assert_eq!(contents(spool, 1).len(), 1, "only e is pending");
     assert_eq!(spool.handed_done().unwrap().len(), 2);
     assert_eq!(intake.done(&mut Quiet::default()).unwrap().len(), 2);
 }
 
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(60))]
-    /// Whatever happens in whatever order: each accepted file waits once, until it is done.
+    /// For any sequence of operations, each accepted file is pending exactly once until it is marked as done.
     #[test]
     fn each_file_waits_once_until_it_is_done(steps in proptest::collection::vec((0u8..8, 0usize..6), 1..40)) {
         let (folder, mut intake) = intake(Limits::default());

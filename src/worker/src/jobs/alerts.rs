@@ -37,7 +37,7 @@ const POLL_FAILURE_GRACE: Duration = Duration::from_secs(30);
 /// A poll that returns this many rows may have reached the outbox query's limit.
 const LARGE_POLL: usize = 1_000;
 
-/// The job, with the runner of this node's commands.
+/// The `alerts` job, with this node's command runner.
 pub(super) struct Alerts(pub(super) Option<Runner>);
 
 impl Job for Alerts {
@@ -67,7 +67,7 @@ impl Job for Alerts {
             };
             match orphans {
                 Some(error) if result.is_ok() => {
-                    Err(format!("alerts of deleted objects are not resolved: {error}").into())
+                    Err(format!("cannot resolve the alerts of deleted objects: {error}").into())
                 }
                 _ => result,
             }
@@ -87,14 +87,15 @@ struct Dispatcher {
     totals: Totals,
     /// The earliest end of this run. It also covers `Retry-After` pauses, which the next run would not know.
     round_end: Instant,
-    /// Why some rows are still claimed. The next run returns them to the queue.
+    /// The error that left some rows claimed. The next run returns them to the queue.
     failure: Option<Trouble>,
 }
 
 impl Dispatcher {
     async fn start(run: Run, runner: Option<Runner>) -> Result<Dispatcher, Trouble> {
         let context = Arc::new(Context::load(&run, runner.as_ref(), None).await?);
-        // The job's fence was raised before this run, so whoever claimed these rows can no longer finish them.
+        // The job's fence was raised before this run, so the worker that claimed these rows can no longer
+        // finish them.
         run.store.find_messages(&run.writer).await?;
         Ok(Dispatcher {
             context,
@@ -126,7 +127,7 @@ impl Dispatcher {
             }
             tokio::select! {
                 () = sleep(POLL_INTERVAL) => {}
-                // More may be waiting for the channel that is free again.
+                // Poll immediately: more notifications may be queued for the channel that is now idle.
                 Some(finished) = self.tasks.join_next_with_id() => self.finish(finished),
             }
             while let Some(finished) = self.tasks.try_join_next_with_id() {

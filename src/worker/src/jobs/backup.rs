@@ -1,5 +1,5 @@
-//! Sees to it that there is a backup that is not older than it should be, and says so when there is none. The node agent
-//! makes it: the worker may not read the database's files, nor the key.
+//! The `backup` job: starts backups when they are due, and raises an event when one is overdue. The node
+//! daemon creates the backup, because the worker may read neither the database files nor the cluster key.
 
 use super::events::event;
 use crate::{Job, Needs, Outcome, Run, Schedule};
@@ -12,11 +12,11 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const HOUR: i64 = 3600;
-/// How often it asks whether the backup is made.
+/// Interval between checks of whether the backup has finished.
 const LOOK: Duration = Duration::from_secs(2);
-/// What is missing is said again after so long.
+/// Interval between repeated events about an overdue backup, in seconds.
 const AGAIN: i64 = 24 * HOUR;
-/// Backups that the console lists: more than the rule keeps.
+/// Maximum number of backups listed in the console; more than the retention policy keeps.
 const SHOWN: usize = 50;
 
 pub(super) struct Backup;
@@ -27,11 +27,12 @@ impl Job for Backup {
     }
 
     fn description(&self) -> &'static str {
-        "Saves what was written, backs the whole database up when it is time, and removes old backups"
+        "Archives binary logs, creates a full database backup when one is due, and deletes expired \
+         backups"
     }
 
     fn schedule(&self) -> Schedule {
-        // It looks whether one is due.
+        // Each run checks whether a full backup is due.
         Schedule { every_s: 600, again_s: 900, settle_s: 60 }
     }
 
@@ -44,24 +45,26 @@ impl Job for Backup {
     }
 }
 
-/// What the job remembers; stored as JSON: fields are added, never changed. Unix seconds, 0 = never.
+/// The job's persisted state. It is stored as JSON, so fields may be added but never changed. Times are Unix
+/// seconds; 0 means never.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Memory {
-    /// Since when backups are wanted.
+    /// When the job first saw that backups are configured.
     since: i64,
-    /// Of the newest one that was verified.
+    /// Time of the latest verified backup.
     verified: i64,
-    /// When it was said last that there is none.
+    /// When an overdue backup was last reported.
     told: i64,
-    /// What lay there at the last look: the console shows it.
+    /// Backups found at the destination by the last run, for display in the console.
     backups: Vec<BackupSeen>,
-    /// Number of the last transaction that is saved there. Each node's supervisor reads it and keeps the binary logs after it.
+    /// Number of the last transaction archived at the destination. Each node's supervisor reads it and
+    /// retains the later binary logs.
     saved: u64,
 }
 
 impl Memory {
-    /// What follows from a look at the backups. PURE.
+    /// Returns the next state, and the event to raise, if any, for the observed backup state. Pure.
     fn next(&self, backups: &Backups, state: &BackupState, now: i64) -> (Memory, Option<(Severity, String)>) {
         let since = if self.since == 0 { now } else { self.since };
         let verified = state.verified.unwrap_or(self.verified);
@@ -77,15 +80,15 @@ impl Memory {
                 _ => format!("the last verified backup is {} hours old", (now - verified) / HOUR),
             };
             let why = if state.failed.is_empty() { String::new() } else { format!(": {}", state.failed) };
-            let text = format!("{age}, and there should be one every {}{why}", backups.hours);
+            let text = format!("{age} (backups are scheduled every {} hours){why}", backups.hours);
             return (Memory { told: now, ..next }, Some((Severity::Critical, text)));
         }
         let again = self.told != 0 && !late;
-        (next, again.then(|| (Severity::Normal, "there is a new verified backup".to_owned())))
+        (next, again.then(|| (Severity::Normal, "a new verified backup is available".to_owned())))
     }
 }
 
-/// When the job first saw that backups are configured, and the time of the latest verified one.
+/// Returns when the job first saw that backups are configured, and the time of the latest verified backup.
 pub(super) async fn progress(store: &Store) -> Result<(Option<i64>, Option<i64>), StoreError> {
     let memory: Memory = serde_json::from_str(&store.job_memory(Backup.name()).await?).unwrap_or_default();
     let known = |time: i64| (time > 0).then_some(time);
@@ -95,7 +98,7 @@ pub(super) async fn progress(store: &Store) -> Result<(Option<i64>, Option<i64>)
 async fn see_to_it(run: Run) -> Outcome {
     let backups = run.store.backups().await?;
     let Some(held) = run.store.recall(&run.writer).await? else {
-        return Ok("waits: `elpis database migrate` makes the tables that it needs".to_owned());
+        return Ok("waiting for `elpis database migrate` to create the required tables".to_owned());
     };
     let memory: Memory = serde_json::from_str(&held).unwrap_or_default();
     if backups.folder.is_empty() {
@@ -103,10 +106,11 @@ async fn see_to_it(run: Run) -> Outcome {
             run.store.record_events(&run.writer, &[], "").await?;
         }
         return Ok(
-            "no backups are wanted: `elpis settings set --backup-folder PLACE` changes that".to_owned()
+            "backups are not configured; enable them with `elpis settings set --backup-destination \
+             DESTINATION`".to_owned()
         );
     }
-    // Whoever asks for a run wants a backup, not a look at the last one.
+    // A manually requested run always creates a backup, regardless of the age of the last one.
     let every_s = if run.asked { 0 } else { i64::from(backups.hours) * HOUR };
     let state = loop {
         match run.link.back_up(run.now, &backups.folder, every_s).await {
@@ -118,7 +122,7 @@ async fn see_to_it(run: Run) -> Outcome {
     let now = run.now_ms().div_euclid(1000);
     let (next, news) = memory.next(&backups, &state, now);
     if next != memory {
-        // Whoever is asked to look at it says when that is done.
+        // An overdue event stays open until an operator validates it.
         let event = |(severity, text)| Event {
             validated: severity == Severity::Normal,
             ..event(severity, text, now)
@@ -141,21 +145,21 @@ mod tests {
             ..BackupState::default()
         };
         let (start, mut memory) = (1_000_000, Memory::default());
-        // (hours since the start, newest backup in hours, why it failed) -> what is said
+        // (hours since the start, time of the latest backup in hours, error, expected event text)
         for (at, newest, failed, said) in [
             (0, Some(None), "", ""),
             (24, Some(None), "full", ""),
-            (32, Some(None), "full", "there is no verified backup, and there should be one every 24: full"),
+            (32, Some(None), "full", "there is no verified backup (backups are scheduled every 24 hours): full"),
             (33, Some(None), "full", ""),
-            (57, Some(None), "full", "there is no verified backup, and there should be one every 24: full"),
-            (58, Some(Some(58)), "", "there is a new verified backup"),
+            (57, Some(None), "full", "there is no verified backup (backups are scheduled every 24 hours): full"),
+            (58, Some(Some(58)), "", "a new verified backup is available"),
             (59, Some(Some(58)), "", ""),
             (88, None, "gone", ""),
             (
                 90,
                 None,
                 "gone",
-                "the last verified backup is 32 hours old, and there should be one every 24: gone",
+                "the last verified backup is 32 hours old (backups are scheduled every 24 hours): gone",
             ),
         ] {
             let verified = newest.map(|newest: Option<i64>| newest.map_or(0, |newest| start + newest * HOUR));

@@ -1,11 +1,11 @@
-//! Thins out old numbers.
+//! The `compaction` job: downsamples old numeric data.
 
 use crate::{Job, Needs, Outcome, Run, Schedule};
 use elpis_store::{COMPACTION, Compacted, CompactionOff};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
-/// A run ends by itself after about so long, and the next one goes on.
+/// Approximate time after which a run stops. The next run continues from there.
 const TIME: Duration = Duration::from_secs(1200);
 
 pub(super) struct Compaction;
@@ -16,11 +16,11 @@ impl Job for Compaction {
     }
 
     fn description(&self) -> &'static str {
-        "Thins out old numbers: lowest, highest and mean value stand for some hours"
+        "Downsamples old numeric data to the minimum, maximum and average of each interval"
     }
 
     fn schedule(&self) -> Schedule {
-        // After the purge: what it deletes need not be thinned out.
+        // Start after the purge, so that data it deletes is not downsampled first.
         Schedule { every_s: 3600, again_s: 60, settle_s: 120 }
     }
 
@@ -35,18 +35,18 @@ impl Job for Compaction {
 
 fn said(done: &Compacted) -> String {
     let off = done.off.map(|off| match off {
-        CompactionOff::Chosen => "no numbers are to be thinned out",
-        CompactionOff::DeletedBefore => "numbers are deleted before they would be thinned out",
-        CompactionOff::MoveAway => "numbers move to the history database as they are",
+        CompactionOff::Chosen => "downsampling is disabled",
+        CompactionOff::DeletedBefore => "numeric data is deleted before it is old enough to downsample",
+        CompactionOff::MoveAway => "numeric data is archived to the history database without downsampling",
     });
     match (off, done) {
         (Some(off), Compacted { gone: 0, .. }) => off.to_owned(),
-        (None, Compacted { waits: true, .. }) => "nothing is due".to_owned(),
-        (None, Compacted { gone: 0, more: false, .. }) => "no old numbers can be thinned out".to_owned(),
+        (None, Compacted { waits: true, .. }) => "no data is due for downsampling".to_owned(),
+        (None, Compacted { gone: 0, more: false, .. }) => "no old samples can be downsampled".to_owned(),
         (off, Compacted { gone, new, more, .. }) => {
-            let more = if *more { "; the next run goes on" } else { "" };
-            let off = off.map_or_else(String::new, |off| format!("; then it stopped: {off}"));
-            format!("{gone} old numbers thinned out to {new}{more}{off}")
+            let more = if *more { "; the next run will continue" } else { "" };
+            let off = off.map_or_else(String::new, |off| format!("; stopped because {off}"));
+            format!("{gone} old samples downsampled to {new}{more}{off}")
         }
     }
 }
@@ -60,13 +60,14 @@ mod tests {
         let done = |gone, off, more, waits| {
             said(&Compacted { off, gone, new: gone / 3, more, waits, ..Compacted::default() })
         };
-        assert_eq!(done(0, Some(CompactionOff::Chosen), false, false), "no numbers are to be thinned out");
-        assert_eq!(done(0, None, false, true), "nothing is due");
-        assert_eq!(done(0, None, false, false), "no old numbers can be thinned out");
-        assert_eq!(done(9, None, true, false), "9 old numbers thinned out to 3; the next run goes on");
+        assert_eq!(done(0, Some(CompactionOff::Chosen), false, false), "downsampling is disabled");
+        assert_eq!(done(0, None, false, true), "no data is due for downsampling");
+        assert_eq!(done(0, None, false, false), "no old samples can be downsampled");
+        assert_eq!(done(9, None, true, false), "9 old samples downsampled to 3; the next run will continue");
         assert_eq!(
             done(9, Some(CompactionOff::MoveAway), false, false),
-            "9 old numbers thinned out to 3; then it stopped: numbers move to the history database as they are"
+            "9 old samples downsampled to 3; stopped because numeric data is archived to the history \
+             database without downsampling"
         );
     }
 }

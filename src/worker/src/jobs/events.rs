@@ -1,4 +1,4 @@
-//! Writes down what happens to the cluster, beside the events of what it monitors. It runs all the time.
+//! The `events` job: continuously records cluster changes as events, alongside those of monitored agents.
 
 mod seen;
 
@@ -9,12 +9,12 @@ use seen::Seen;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often it looks for another master, which no map names.
+/// Interval between checks for a new master, which the cluster map does not include.
 const LOOK: Duration = Duration::from_millis(500);
-/// After this long a run ends, and the next one begins at once: what it came to is then on the jobs' page.
+/// Duration of a run. Ending it makes its result appear on the Jobs page; the next run starts immediately.
 const ROUND: Duration = Duration::from_secs(600);
 
-/// Pause while the database is older than this program.
+/// Delay between runs while the database schema is older than this version.
 const OLDER: Duration = Duration::from_secs(30);
 
 pub(super) struct Events;
@@ -25,7 +25,7 @@ impl Job for Events {
     }
 
     fn description(&self) -> &'static str {
-        "Records what happens to the nodes as events; it runs all the time"
+        "Records node changes as events; it runs continuously"
     }
 
     fn schedule(&self) -> Schedule {
@@ -50,7 +50,7 @@ pub(super) fn event(severity: Severity, text: String, now: i64) -> Event {
         severity,
         text,
         utimestamp: now,
-        // The page Cluster says how it is now.
+        // No validation is needed: the Cluster page shows the current state.
         validated: true,
         validates_earlier: false,
         data: String::new(),
@@ -62,7 +62,7 @@ async fn follow(run: Run) -> Outcome {
     let begun = Instant::now();
     let Some(memory) = run.store.recall(&run.writer).await? else {
         sleep(OLDER).await;
-        return Ok("waits: `elpis database migrate` makes the tables that it needs".to_owned());
+        return Ok("waiting for `elpis database migrate` to create the required tables".to_owned());
     };
     let mut before: Option<Seen> = serde_json::from_str(&memory).ok();
     let (mut maps, mut written) = (run.link.map(), 0);
@@ -82,5 +82,5 @@ async fn follow(run: Run) -> Outcome {
             () = sleep(LOOK) => {}
         }
     }
-    Ok(format!("{written} events"))
+    Ok(format!("{written} events recorded"))
 }

@@ -1,4 +1,4 @@
-//! Tells the outside that the cluster lives. Whoever listens there alerts when this ends.
+//! The `heartbeat` job: regularly requests a URL of an external monitor, which alerts when the requests stop.
 
 use super::alerts::sender_settings;
 use crate::{Job, Needs, Outcome, Run, Schedule};
@@ -7,9 +7,9 @@ use elpis_store::{INTERRUPTED, JobRow, JobState, SelfMonitoringState, Undelivere
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
-/// How the job's result begins when it does not request the URL because notifications cannot be sent.
+/// Prefix of the job's result when it skips the request because notifications cannot be sent.
 pub(super) const WITHHELD: &str = "withheld: ";
-/// Results may go unstored for this long, as in a failover.
+/// How long results may go unstored, as during a failover, before the heartbeat is withheld. In seconds.
 const MAX_REPORT_AGE_S: i64 = 30;
 
 pub(super) struct Heartbeat;
@@ -20,7 +20,8 @@ impl Job for Heartbeat {
     }
 
     fn description(&self) -> &'static str {
-        "Asks a web address every minute, if one is named: it can alert when the whole cluster is dead"
+        "Requests the heartbeat URL every minute, if one is set, so that an external monitor can alert \
+         when the whole cluster is down"
     }
 
     fn schedule(&self) -> Schedule {
@@ -34,11 +35,11 @@ impl Job for Heartbeat {
     fn run(&self, run: Run) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
             if run.store.restore_pause().await?.heartbeat {
-                return Ok("paused since the restore; `elpis backup resume` resumes it".to_owned());
+                return Ok("paused since the restore; run `elpis backup resume` to resume it".to_owned());
             }
             let delivery = run.store.delivery().await?;
             match delivery.heartbeat.as_str() {
-                "" => Ok("no address is named".to_owned()),
+                "" => Ok("no heartbeat URL is set".to_owned()),
                 address => {
                     // The job's own row was just written, so the database accepts writes.
                     let (state, jobs) = (run.store.self_monitoring().await?, run.store.jobs().await?);
@@ -47,14 +48,14 @@ impl Job for Heartbeat {
                         return Err(format!("{WITHHELD}{why}").into());
                     }
                     Sender::new(&sender_settings(&delivery), run.cluster(), None).heartbeat(address).await?;
-                    Ok("the address answers".to_owned())
+                    Ok("heartbeat sent".to_owned())
                 }
             }
         })
     }
 }
 
-/// Why notifications cannot be sent. Pure.
+/// Returns why notifications cannot be sent, or `None` if they can. Pure.
 fn obstacle(
     now: i64,
     state: Option<&SelfMonitoringState>,

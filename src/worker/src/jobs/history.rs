@@ -1,11 +1,11 @@
-//! Moves old samples and events to the history database.
+//! The `history` job: archives old samples and events to the history database.
 
 use crate::{Job, Needs, Outcome, Run, Schedule};
 use elpis_store::Moved;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
-/// A run ends by itself after about so long, and the next one goes on.
+/// Approximate time after which a run stops. The next run continues from there.
 const TIME: Duration = Duration::from_secs(1200);
 
 pub(super) struct History;
@@ -16,11 +16,11 @@ impl Job for History {
     }
 
     fn description(&self) -> &'static str {
-        "Moves old samples and events to the history database, if there is one"
+        "Archives old samples and events to the history database, if one is configured"
     }
 
     fn schedule(&self) -> Schedule {
-        // It looks whether something is due.
+        // Each run checks whether any data is due for archiving.
         Schedule { every_s: 600, again_s: 60, settle_s: 60 }
     }
 
@@ -36,15 +36,16 @@ impl Job for History {
 fn said(moved: Option<&Moved>) -> String {
     match moved {
         None => "no history database is in use".to_owned(),
-        Some(moved) if moved.waits => "nothing is due: moved samples stay here for a while, too".to_owned(),
+        Some(moved) if moved.waits => "no data is due; archived samples remain in the main database for the overlap period".to_owned(),
         Some(Moved { copied, deleted, events_copied, events_deleted, more, .. }) => {
             let events = match (events_copied, events_deleted) {
                 (0, 0) => String::new(),
-                _ => format!("; of events: {events_copied} copied, {events_deleted} deleted"),
+                _ => format!("; events: {events_copied} archived, {events_deleted} deleted"),
             };
-            let more = if *more { "; the next run goes on" } else { "" };
+            let more = if *more { "; the next run will continue" } else { "" };
             format!(
-                "{copied} samples copied, {deleted} deleted here that had been copied before{events}{more}"
+                "{copied} samples archived, {deleted} previously archived samples deleted from the \
+                 main database{events}{more}"
             )
         }
     }
@@ -60,9 +61,10 @@ mod tests {
         let moved = Moved { copied: 7, deleted: 5, more: true, ..Moved::default() };
         assert_eq!(
             said(Some(&moved)),
-            "7 samples copied, 5 deleted here that had been copied before; the next run goes on"
+            "7 samples archived, 5 previously archived samples deleted from the main database; the \
+             next run will continue"
         );
         let moved = Moved { events_copied: 3, ..Moved::default() };
-        assert!(said(Some(&moved)).ends_with("before; of events: 3 copied, 0 deleted"));
+        assert!(said(Some(&moved)).ends_with("main database; events: 3 archived, 0 deleted"));
     }
 }

@@ -1,4 +1,4 @@
-//! Deletes what is older than the settings allow.
+//! The `purge` job: deletes data that has exceeded its retention period.
 
 use crate::{Job, Needs, Outcome, Run, Schedule};
 use elpis_store::Purged;
@@ -13,11 +13,11 @@ impl Job for Purge {
     }
 
     fn description(&self) -> &'static str {
-        "Deletes data that is older than the days it is kept, and what deleted agents left behind"
+        "Deletes data that is older than its retention period, and the remaining data of deleted agents"
     }
 
     fn schedule(&self) -> Schedule {
-        // Not at once after a takeover, which has enough to do.
+        // Delay the first run after a takeover, when the node is already busy.
         Schedule { every_s: 3600, again_s: 60, settle_s: 60 }
     }
 
@@ -34,10 +34,10 @@ fn said(purged: &Purged) -> String {
     let rows: u64 = purged.rows.values().sum();
     let mut text = format!("{rows} rows deleted");
     if purged.months > 0 {
-        text.push_str(&format!(", with {} months of numbers as a whole", purged.months));
+        text.push_str(&format!(", and {} monthly partitions of numeric data dropped", purged.months));
     }
     if purged.more {
-        text.push_str("; the next run goes on");
+        text.push_str("; the next run will continue");
     }
     if let Some(notice) = &purged.hold_notice {
         text.push_str(&format!(". {notice}"));
@@ -56,7 +56,8 @@ mod tests {
         (purged.months, purged.more) = (2, true);
         assert_eq!(
             said(&purged),
-            "1203 rows deleted, with 2 months of numbers as a whole; the next run goes on"
+            "1203 rows deleted, and 2 monthly partitions of numeric data dropped; the next run will \
+             continue"
         );
     }
 }

@@ -33,19 +33,20 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Pause after a report that could not be built or stored.
+/// Delay after a report that could not be built or stored.
 const RETRY: Duration = Duration::from_millis(500);
-/// A run fails, which shows the reason on the Jobs page, when no report was stored for this long.
+/// If no report is stored for this long, the run fails, which shows the reason on the Jobs page.
 const MAX_SILENCE: Duration = Duration::from_secs(20);
-/// A run ends after this time, and the next one starts at once.
+/// Duration of a run. The next one starts immediately.
 const RUN_LENGTH: Duration = Duration::from_secs(600);
 
 pub(super) struct SelfMonitoring {
-    /// The other jobs.
+    /// Names and schedules of the other jobs.
     schedules: Vec<(&'static str, Schedule)>,
-    /// The longest time for which this node has had no quorum since it last saw results being stored, seconds.
+    /// Longest time, in seconds, for which this node has had no quorum since it last saw results being
+    /// stored.
     without_quorum_s: AtomicI64,
-    /// Runs the commands of channels on this node.
+    /// Runs the commands of notification channels on this node.
     runner: Option<Runner>,
 }
 
@@ -76,7 +77,7 @@ impl SelfMonitoring {
                 }
                 Err(error) if last_stored.elapsed() > MAX_SILENCE => return Err(error),
                 Err(error) => {
-                    tracing::debug!(%error, "the self-monitoring report is retried");
+                    tracing::debug!(%error, "retrying the self-monitoring report");
                     sleep(RETRY).await;
                 }
             }
@@ -94,7 +95,7 @@ impl SelfMonitoring {
     ) -> Result<(), crate::job::Trouble> {
         let status = ClusterStatus::fetch(&run.link).await?;
         if !status.is_complete() {
-            return Err("the master has not heard from all nodes yet".into());
+            return Err("not all nodes have reported to the master yet".into());
         }
         let operations = read_operations(&run.store, run.now_ms().div_euclid(1000)).await;
         let now = run.now_ms().div_euclid(1000);
@@ -128,12 +129,13 @@ impl Job for SelfMonitoring {
     }
 
     fn assignment(&self) -> &'static str {
-        // A worker of an earlier version would declare itself unfit if it were assigned a job that it does not know.
+        // A worker of an earlier version would declare itself unhealthy if it were assigned a job that it
+        // does not know.
         "events"
     }
 
     fn description(&self) -> &'static str {
-        "Reports the health of the cluster as the built-in agent; it runs all the time"
+        "Reports the health of the cluster as the built-in agent; it runs continuously"
     }
 
     fn schedule(&self) -> Schedule {
@@ -141,7 +143,7 @@ impl Job for SelfMonitoring {
     }
 
     fn needs(&self) -> Needs {
-        // One is for the outage notifier.
+        // One connection is for the outage notifier.
         Needs { connections: 2, limit: RUN_LENGTH * 2 }
     }
 
@@ -154,7 +156,7 @@ impl Job for SelfMonitoring {
     }
 }
 
-/// Waits until every data server understands the reports. False if that does not happen soon.
+/// Waits until every data server supports self-monitoring reports. Returns `false` on timeout.
 async fn wait_for_level(run: &Run) -> bool {
     let reached = async {
         while run.link.gate().lease().level < SELF_MONITORING_LEVEL {
@@ -166,7 +168,7 @@ async fn wait_for_level(run: &Run) -> bool {
 
 async fn read_operations(store: &Store, now: i64) -> Operations {
     fn unreadable<T>(result: Result<T, StoreError>) -> Result<T, String> {
-        result.map_err(|error| format!("It cannot be read: {error}"))
+        result.map_err(|error| format!("Cannot read this metric: {error}"))
     }
     Operations {
         jobs: unreadable(store.jobs().await),
@@ -180,7 +182,8 @@ async fn read_operations(store: &Store, now: i64) -> Operations {
 
 async fn read_invalid_rules(store: &Store) -> Result<Vec<String>, StoreError> {
     let denied = || {
-        StoreError::Invalid("the worker's database account may not read the alert rules yet; `elpis cluster status` has the reason".to_owned())
+        StoreError::Invalid("the worker's database account may not read the alert rules yet; see `elpis cluster status` \
+         for the reason".to_owned())
     };
     let rules = store.alerting(None).await?.ok_or_else(denied)?.rules.into_iter();
     let invalid =

@@ -1,4 +1,4 @@
-//! The dispatcher with unresponsive and failing receivers.
+//! Tests of the dispatcher with unresponsive and failing receivers.
 
 use crate::fake::{ME, OTHER, number, until};
 use crate::recorder::{Manner, Recorder};
@@ -89,9 +89,9 @@ async fn a_notification_has_the_cluster_name_and_links_without_any_setting() {
     });
     let webhook = Recorder::web();
     world.set_channel("Hook", &[("to", &format!("http://127.0.0.1:{}/", webhook.port))]).await;
-    until("the job runs", async || world.row("alerts").await.started > 0).await;
+    until("the job is running", async || world.row("alerts").await.started > 0).await;
     fires(&world, 1).await;
-    until("it is delivered", async || webhook.kept().len() == 1).await;
+    until("the notification is delivered", async || webhook.kept().len() == 1).await;
     let body: serde_json::Value = serde_json::from_str(&webhook.kept()[0]).unwrap();
     assert_eq!((&body["cluster"], &body["console"]), (&"north".into(), &"https://192.0.2.6:8443".into()));
     assert!(body["ack_url"].as_str().unwrap().starts_with("https://192.0.2.6:8443/p/"), "{body}");
@@ -111,17 +111,17 @@ async fn repairing_a_channel_delivers_its_open_problems() {
     };
     fires(&world, 1).await;
     fires(&world, 100).await;
-    until("both fail", async || count("state='failed'").await == 2).await;
+    until("both notifications fail", async || count("state='failed'").await == 2).await;
     let second_is_open = "INSERT INTO talert_template_modules (id_agent_module, id_alert_template, id_agent, internal_counter, begin) \
         SELECT 7, 1, 1, 1, MAX(reference) FROM tmessage";
     world.db.execute(second_is_open).await.unwrap();
 
     world.set_channel("Hook", &[("disabled", "no")]).await;
-    until("it waits for a retry", async || count("state='queued' AND result LIKE '%refused%'").await == 1)
+    until("the notification is queued for a retry", async || count("state='queued' AND result LIKE '%refused%'").await == 1)
         .await;
     world.db.execute("UPDATE tmessage SET due_ms=due_ms+3600000 WHERE state='queued'").await.unwrap();
     let webhook = Recorder::web();
     world.set_channel("Hook", &[("to", &format!("http://127.0.0.1:{}/", webhook.port))]).await;
-    until("it is delivered", async || count("state='sent' AND id=2").await == 1).await;
+    until("the notification is delivered", async || count("state='sent' AND id=2").await == 1).await;
     assert_eq!((count("state='failed' AND id=1").await, webhook.kept().len()), (1, 1));
 }

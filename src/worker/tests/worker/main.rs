@@ -1,10 +1,10 @@
-//! The worker against a real database and a fake node agent.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step ends the test
+//! Integration tests of the worker against a real database and a fake node daemon.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step should fail the test
 
-#[allow(dead_code)] // the data server's tests need more of it
+#[allow(dead_code)] // the data server's tests use more of this module
 #[path = "../../../data-server/tests/data_server/fake.rs"]
 mod fake;
-#[allow(dead_code)] // the tests of the whole need more of it
+#[allow(dead_code)] // the system tests use more of this module
 #[path = "../../../../tests/tests/system/support/recorder.rs"]
 mod recorder;
 
@@ -28,7 +28,8 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// A job made of a function. It runs at once, every second, and a second after a failure.
+/// A job defined by a closure. It runs immediately, then every second, and is retried one second after a
+/// failure.
 struct Made<F> {
     name: &'static str,
     work: F,
@@ -39,7 +40,7 @@ impl<F: Fn(Run) -> BoxFuture<'static, Outcome> + Send + Sync + 'static> Job for 
         self.name
     }
     fn description(&self) -> &'static str {
-        "Is tested"
+        "Test job"
     }
     fn schedule(&self) -> Schedule {
         Schedule { every_s: 1, again_s: 1, settle_s: 0 }
@@ -67,7 +68,7 @@ struct World {
     _stop: DropGuard,
 }
 
-/// A worker on a node that has all of these jobs, in epoch 3.
+/// Starts a worker on a node to which all of `jobs` are assigned, in epoch 3.
 async fn world(jobs: Vec<Arc<dyn Job>>) -> World {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
@@ -96,7 +97,7 @@ impl World {
         self.store.ordered(&console, order, jiff::Timestamp::now().as_second()).await
     }
 
-    /// The only message there is.
+    /// Returns the only notification, and asserts that there is exactly one.
     async fn message(&self) -> MessageRow {
         let filter = MessageFilter { limit: 9, ..MessageFilter::default() };
         let mut messages = self.store.messages(&filter).await.unwrap();
@@ -110,21 +111,21 @@ async fn the_purge_that_somebody_asks_for_runs_soon_and_says_what_went() {
     let world = world(jobs::all(None)).await;
     let old = "INSERT INTO tevent (event_type, event, utimestamp) VALUES ('system', 'old', 1000)";
     world.db.execute(old).await.unwrap();
-    until("the job is taken", async || world.row("purge").await.next_run > 0).await;
+    until("the job is scheduled", async || world.row("purge").await.next_run > 0).await;
     let row = world.row("purge").await;
     assert_eq!((row.state, row.node.as_str(), row.started), (JobState::New, "n5", 0));
     assert_eq!(number(&world.db, "SELECT COUNT(*) FROM tevent").await, 1);
 
     let asked = Instant::now();
     world.ask("purge").await.unwrap();
-    until("it has run", async || world.row("purge").await.state == JobState::Done).await;
+    until("the job has run", async || world.row("purge").await.state == JobState::Done).await;
     assert!(asked.elapsed() < Duration::from_secs(10), "{:?}", asked.elapsed());
     assert_eq!(number(&world.db, "SELECT COUNT(*) FROM tevent").await, 0);
-    until("the next run is planned", async || world.row("purge").await.next_run > row.next_run + 3000).await;
+    until("the next run is scheduled", async || world.row("purge").await.next_run > row.next_run + 3000).await;
     let row = world.row("purge").await;
     assert_eq!((row.result.as_str(), row.asked, row.next_run), ("1 rows deleted", 0, row.started + 3600));
     let stands = "SELECT CONCAT(session, ' ', incarnation) FROM cluster_fence WHERE writer='job/purge'";
-    assert_eq!(world.db.rows(stands).await.unwrap(), ["3 0"], "as data servers of before have it");
+    assert_eq!(world.db.rows(stands).await.unwrap(), ["3 0"], "the fence row is compatible with data servers of earlier versions");
 
     let mut known: Vec<&str> = jobs::all(None).iter().map(|job| job.name()).collect();
     known.sort_unstable();
@@ -144,11 +145,11 @@ async fn what_happens_to_nodes_becomes_events() {
     };
     let seen = async |sql: &str| number(&world.db, sql).await == 1;
     set(true);
-    until("it is known", async || seen("SELECT COUNT(*) FROM tjob_memory WHERE value LIKE '%north%'").await)
+    until("the node is in the snapshot", async || seen("SELECT COUNT(*) FROM tjob_memory WHERE value LIKE '%north%'").await)
         .await;
     set(false);
     let down = "SELECT COUNT(*) FROM tevent WHERE event_type='system' AND severity=4 AND event LIKE 'north is down%'";
-    until("its death is an event", async || seen(down).await).await;
+    until("the node's failure is recorded as an event", async || seen(down).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,7 +168,7 @@ async fn a_job_that_fails_says_why_and_is_tried_again() {
     });
     let world = world(vec![job]).await;
     let mut seen = Vec::new();
-    until("it has done its work", async || {
+    until("the job has succeeded", async || {
         let row = world.row("flaky").await;
         if !row.result.is_empty() && seen.last() != Some(&(row.state, row.result.clone())) {
             seen.push((row.state, row.result));
@@ -192,14 +193,14 @@ async fn a_job_that_hangs_is_ended_and_holds_up_no_other() {
         }),
     ])
     .await;
-    until("the limit", async || world.row("hangs").await.state == JobState::Failed).await;
-    assert_eq!(world.row("hangs").await.result, "it took longer than 0.5 s and was ended");
+    until("the job times out", async || world.row("hangs").await.state == JobState::Failed).await;
+    assert_eq!(world.row("hangs").await.result, "the job timed out after 0.5 s");
     let before = runs.load(Relaxed);
-    until("it hangs again", async || world.row("hangs").await.state == JobState::Running).await;
-    until("the other one has run", async || runs.load(Relaxed) > before).await;
+    until("the job hangs again", async || world.row("hangs").await.state == JobState::Running).await;
+    until("the other job has run", async || runs.load(Relaxed) > before).await;
 }
 
-/// Says when a run is dropped.
+/// Increments a counter when a run is dropped.
 struct Dropped(Arc<AtomicU32>);
 impl Drop for Dropped {
     fn drop(&mut self) {
@@ -220,36 +221,36 @@ async fn a_job_that_went_to_another_node_writes_nothing_any_more() {
         })
     });
     let world = world(vec![job]).await;
-    until("it runs", async || kept.lock().unwrap().is_some()).await;
+    until("the job is running", async || kept.lock().unwrap().is_some()).await;
     let run: Run = kept.lock().unwrap().clone().unwrap();
     run.store.plan_job(&run.writer, 7).await.unwrap();
 
-    // Another node has it, and nobody has told this one yet.
+    // Another node has taken over the job, but this node has not received the new map yet.
     let next = Writer::of_job("long", 4);
-    world.store.take_job(&next, "Is tested", "n6").await.unwrap();
+    world.store.take_job(&next, "Test job", "n6").await.unwrap();
     let late = run.store.plan_job(&run.writer, 8).await;
     assert!(matches!(late, Err(CommitError::Fenced)), "{late:?}");
     let row = world.row("long").await;
     assert_eq!((row.node.as_str(), row.next_run, row.state), ("n6", 7, JobState::Failed));
     assert!(row.result.contains("ended midway"), "{row:?}");
 
-    // Now it is told, and ends the run. What the other node writes stands.
+    // This node receives the new map and cancels the run. The other node's writes succeed.
     world.agent.change(|map, _| map.jobs = [("long".to_owned(), Named { node: OTHER, epoch: 4 })].into());
-    until("it has ended", async || ended.load(Relaxed) > 0).await;
+    until("the run is cancelled", async || ended.load(Relaxed) > 0).await;
     world.store.begin_job(&next, 9).await.unwrap();
-    // Given back without a lease, it waits.
+    // If the job is assigned to this node again while it has no lease, the job does not start.
     let runs = ended.load(Relaxed);
     *kept.lock().unwrap() = None;
     world.agent.change(|map, lease| {
         lease.until_boot_ms = 0;
         map.jobs = [("long".to_owned(), Named { node: ME, epoch: 5 })].into();
     });
-    // It has seen that map when it says so to its node agent.
+    // Further heartbeats to the node daemon show that the worker has seen the new map.
     let beats = world.agent.beats.lock().unwrap().len();
     until("two heartbeats", async || world.agent.beats.lock().unwrap().len() > beats + 2).await;
     assert_eq!((world.row("long").await.started, ended.load(Relaxed)), (9, runs));
     world.agent.change(|_, lease| lease.until_boot_ms = boottime_ms() + 600_000);
-    until("it runs again", async || kept.lock().unwrap().is_some()).await;
+    until("the job is running again", async || kept.lock().unwrap().is_some()).await;
     assert_eq!(world.row("long").await.node, "n5");
     assert!(!world.worker.is_finished());
 }
@@ -262,14 +263,14 @@ async fn a_job_that_this_program_does_not_know_goes_elsewhere() {
     });
     let unfit =
         || world.agent.beats.lock().unwrap().last().map(|beat| beat.unfit.clone()).unwrap_or_default();
-    until("it says so", async || unfit().contains("too old to know the job newer")).await;
+    until("the worker reports itself unhealthy", async || unfit().contains("does not support the job newer")).await;
     world.agent.change(|map, _| {
         map.jobs.remove("newer");
     });
-    until("it is well", async || unfit().is_empty()).await;
+    until("the worker is healthy again", async || unfit().is_empty()).await;
 }
 
-/// A command that says when it begins, and ends when it is let go.
+/// An alert command that logs each start and blocks until it is released.
 struct Pager(tempfile::TempDir);
 
 impl Pager {
@@ -286,7 +287,7 @@ impl Pager {
         Pager(dir)
     }
 
-    /// One process for each connection, as systemd has it.
+    /// Returns a runner that serves each connection separately, as systemd does.
     fn runner(&self) -> Runner {
         let socket = self.0.path().join("socket");
         let listener = tokio::net::UnixListener::bind(&socket).unwrap();
@@ -302,7 +303,7 @@ impl Pager {
         Runner::Socket(socket)
     }
 
-    /// What each run was told of repeats.
+    /// Returns the value of `ELPIS_POSSIBLE_REPEAT` for each start of the command.
     fn begun(&self) -> Vec<String> {
         let text = std::fs::read_to_string(self.0.path().join("begun")).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
@@ -310,7 +311,7 @@ impl Pager {
 
     async fn let_go(&self) {
         std::fs::write(self.0.path().join("go"), "").unwrap();
-        until("it ends", async || self.0.path().join("ended").exists()).await;
+        until("the command exits", async || self.0.path().join("ended").exists()).await;
     }
 }
 
@@ -321,22 +322,22 @@ async fn a_command_that_may_have_done_its_work_is_not_run_again() {
     let wanted = [("to".to_owned(), "command: page _agent_".to_owned())].into();
     world.order(&PutWay { name: "Pager".into(), wanted }).await.unwrap();
     world.order(&TestWays { way: String::new(), now_ms: 1 }).await.unwrap();
-    until("it runs", async || pager.begun() == ["0"]).await;
+    until("the command is running", async || pager.begun() == ["0"]).await;
     assert_eq!(world.message().await.state, "handing");
 
-    // The job begins anew, as on another node.
+    // Restart the job in a new epoch, as if it had moved to another node.
     world.agent.change(|map, _| map.jobs = [("alerts".to_owned(), Named { node: ME, epoch: 4 })].into());
-    until("it is held", async || world.message().await.state == "held").await;
+    until("the notification needs review", async || world.message().await.state == "held").await;
     let held = world.message().await;
-    assert!(held.repeated && held.result == "an attempt before ended without an answer", "{held:?}");
+    assert!(held.repeated && held.result == "an earlier attempt ended without a response", "{held:?}");
     let shown = world.store.undelivered(jiff::Timestamp::now().as_second()).await.unwrap();
     assert_eq!((shown.len(), shown[0].messages), (1, 1));
     assert_eq!(pager.begun().len(), 1);
 
-    // A person decides.
+    // An operator resends the notification.
     pager.let_go().await;
     world.order(&DecideMessage::Resend(held.id, 2)).await.unwrap();
-    until("it is run again", async || world.message().await.state == "sent").await;
+    until("the command has run again", async || world.message().await.state == "sent").await;
     assert_eq!(pager.begun(), ["0", "1"]);
     let why = world.order(&DecideMessage::Dismiss(held.id)).await.unwrap_err().to_string();
     assert!(why.contains("is sent: only one that failed or is held"), "{why}");
@@ -365,11 +366,11 @@ async fn a_sender_of_traps_that_starts_anew_has_a_higher_number() {
     let first = number(&world.db, starts).await;
     world.agent.change(|map, _| map.jobs = [("alerts".to_owned(), Named { node: ME, epoch: 4 })].into());
     world.order(&TestWays { way: String::new(), now_ms: 2 }).await.unwrap();
-    until("another one is sent", async || sent().await == 2).await;
+    until("a second trap is sent", async || sent().await == 2).await;
     assert!(first > 0 && number(&world.db, starts).await > first);
 }
 
-/// That module 7 is critical, at once.
+/// Queues a notification, due immediately, that module 7 is critical.
 async fn fires(world: &World, number: u64) {
     let judge = Writer { name: "n5/data-server".into(), session: 1, incarnation: number };
     world.store.register(&judge).await.unwrap();
@@ -411,22 +412,22 @@ async fn a_mail_shows_how_the_value_ran_and_does_not_wait_for_that() {
     let mail = "kim@example.org".to_owned();
     world.order(&SetUpAlerts { mail, delivery, ..SetUpAlerts::default() }).await.unwrap();
     let now = jiff::Timestamp::now().as_second();
-    // Unchanged for long before the picture begins.
+    // The first sample is from long before the start of the graph.
     for (hours, value) in [(20, 10), (3, 60), (1, 95)] {
         let at = now - hours * 3600;
         world.db.execute(&format!("INSERT INTO tagent_data VALUES (7, {at}, 0, {value})")).await.unwrap();
     }
     fires(&world, 1).await;
-    until("a mail arrives", async || relay.kept().len() == 1).await;
+    until("an email arrives", async || relay.kept().len() == 1).await;
     let plain = |mail: &str| mail.replace("=\r\n", "").replace("=3D", "=");
     let first = plain(&relay.kept()[0]);
     assert!(first.contains("last 6 h: 10 to 95") && first.contains("bgcolor=\"#"), "{first}");
 
-    // Nobody can read samples: the next one comes all the same, and soon.
+    // While the samples table is locked, the next email still arrives promptly.
     let lock = world.db.locked("tagent_data").await.unwrap();
     let begun = Instant::now();
     fires(&world, 2).await;
-    until("another one arrives", async || relay.kept().len() == 2).await;
+    until("a second email arrives", async || relay.kept().len() == 2).await;
     assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
     drop(lock);
     let second = plain(&relay.kept()[1]);
@@ -436,7 +437,7 @@ async fn a_mail_shows_how_the_value_ran_and_does_not_wait_for_that() {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_samples_go_to_the_history_database() {
     let world = world(jobs::all(None)).await;
-    until("the job is taken", async || world.row("history").await.next_run > 0).await;
+    until("the job is scheduled", async || world.row("history").await.next_run > 0).await;
     let old = TestDb::empty().await.unwrap();
     let url = old.endpoint().url.replace("mysql://", "mysql://root@");
     let mut history = History::default().with(&[("url".to_owned(), url)].into()).unwrap();
@@ -444,8 +445,8 @@ async fn old_samples_go_to_the_history_database() {
     world.db.execute("INSERT INTO tagent_data VALUES (7, 1000000000, 0, 1.5)").await.unwrap();
     world.order(&SetHistory { history, before: None, there: Vec::new() }).await.unwrap();
     world.ask("history").await.unwrap();
-    until("it has run", async || world.row("history").await.state == JobState::Done).await;
+    until("the job has run", async || world.row("history").await.state == JobState::Done).await;
     let said = world.row("history").await.result;
-    assert_eq!(said, "1 samples copied, 0 deleted here that had been copied before");
+    assert_eq!(said, "1 samples archived, 0 previously archived samples deleted from the main database");
     assert_eq!(old.rows("SELECT data FROM tagent_data").await.unwrap(), ["1.5"]);
 }

@@ -1,4 +1,5 @@
-//! The configuration that notifications are sent with: the channels, their transports, and what goes into a notification.
+//! The configuration for sending notifications: channels, their transports, and the data that goes into each
+//! notification.
 
 use super::config::{channel_config, sender_settings};
 use super::retry::is_repeat;
@@ -12,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// An immutable snapshot. A delivery in progress keeps the one that it started with.
+/// An immutable snapshot of the configuration. A delivery in progress keeps the snapshot that it started
+/// with.
 pub(super) struct Context {
     pub(super) run: Run,
     pub(super) channels: Vec<Way>,
@@ -42,7 +44,7 @@ impl Context {
     ) -> Result<Context, Trouble> {
         let (delivery, channels) = (run.store.delivery().await?, run.store.ways().await?);
         let settings = run.store.general().await?.rules;
-        // They change only with a restore, which restarts the job.
+        // Origins change only with a restore, which restarts the job.
         let origins = match previous {
             Some(previous) => previous.origins.clone(),
             None => run.store.notification_origins().await?,
@@ -66,7 +68,7 @@ impl Context {
         Ok(Context { run: run.clone(), channels, settings, delivery, origins, sender, transports })
     }
 
-    /// The transport of a channel, or the reason why nothing can be sent to it.
+    /// Returns a channel's transport, or the reason why nothing can be sent to the channel.
     pub(super) fn transport(&self, channel: u32) -> Result<Arc<dyn Transport>, String> {
         self.transports
             .get(&channel)
@@ -87,8 +89,9 @@ impl Context {
             news: message.news.clone(),
         };
         let items: Vec<Item> = group.iter().map(item).collect();
-        // The key starts with the cluster's UUID, not its name: a node with an earlier release must compute the same key.
-        // So must a cluster that resends a notification from another cluster's backup.
+        // The idempotency key starts with the cluster's UUID rather than its name, because a node with an
+        // earlier release must compute the same key. So must a cluster that resends a notification from
+        // another cluster's backup.
         let origin = group.first().and_then(|first| self.origins.of(first.id));
         let uuid: String =
             origin.unwrap_or(self.run.cluster()).chars().filter(char::is_ascii_alphanumeric).collect();
@@ -115,7 +118,8 @@ impl Context {
     }
 }
 
-/// Commits each boot count before it is used, so that no node uses one twice.
+/// Returns a counter that commits each SNMP boot count before it is used, so that no count is used twice on
+/// any node.
 fn boot_counter(run: Run) -> BootCounter {
     async fn next(run: &Run) -> Result<u32, Trouble> {
         let last: Memory = run.store.remembered(&run.writer).await?;

@@ -14,12 +14,12 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A batch has this many notifications for each concurrent request. A batch costs two commits, but if the node fails,
-/// every notification in it is a possible repeat.
+/// Number of notifications in a batch per concurrent request. Each batch costs two commits, but if the node
+/// fails, every notification in the batch is a possible repeat.
 const BATCH_ROUNDS: usize = 8;
 /// After this time no further batch is started, so that changes to the channel take effect.
 const MAX_DURATION: Duration = Duration::from_secs(10);
-/// How long results are retried while the database does not accept them. It covers a database failover.
+/// How long to retry recording results while the database rejects them. Long enough for a database failover.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 const RECORD_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Pause after an internal error, so that a persistent one does not cause a busy loop.
@@ -52,7 +52,7 @@ impl fmt::Display for Totals {
 #[derive(Debug, Default)]
 pub(super) struct Unrecorded {
     results: Vec<Handed>,
-    /// Message IDs, each with the fallback channel that gets a copy.
+    /// Notification IDs, each with the fallback channel that gets a copy.
     fallbacks: Vec<(u64, u32)>,
 }
 
@@ -64,7 +64,7 @@ impl Unrecorded {
     /// Writes the results, and retries while the database is unavailable. Both writes are idempotent.
     pub(super) async fn record(&self, context: &Context) -> Result<(), CommitError> {
         let (store, writer) = (&context.run.store, &context.run.writer);
-        // Fallbacks come first, because a failed notification is not looked at again.
+        // Fallbacks are written first, because a notification is never revisited once it is marked as failed.
         if !self.fallbacks.is_empty() {
             with_retries(|| store.redirect_messages(writer, &self.fallbacks, context.run.now_ms())).await?;
         }
@@ -90,22 +90,23 @@ async fn with_retries<F: Future<Output = Result<(), CommitError>>>(
     }
 }
 
-/// What a delivery has done so far. It outlives an error or a panic, so that no notification is left half sent.
+/// Progress of a delivery. It outlives an error or a panic, so that no notification is left in the sending
+/// state.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub(super) totals: Totals,
     /// The previous batch, if all of it was sent. It is recorded while the next batch starts.
     pub(super) sent: Unrecorded,
-    /// What to record for the current batch if the delivery ends now.
+    /// Results to record for the current batch if the delivery ends now.
     current: Unrecorded,
-    /// When the latest `Retry-After` ends.
+    /// End of the latest `Retry-After` pause.
     pub(super) paused_until: Option<Instant>,
 }
 
 /// Sends groups of outbox rows, each as one notification. An error or a panic affects only this channel.
 ///
 /// # Errors
-/// Results could not be recorded. Their rows stay claimed until the job's next run.
+/// If the results cannot be recorded. Their rows then stay claimed until the job's next run.
 pub(super) async fn deliver(
     context: &Context,
     channel: u32,
@@ -173,8 +174,8 @@ async fn send_batches(
             Err(outcome) => vec![outcome; batch.len()],
         };
         progress.finish(context, batch, outcomes, at_most_once);
-        // Retries keep later notifications waiting, and a rotation looks up who received the trigger. Both read the
-        // database, so only plain successes may be recorded late.
+        // Retries keep later notifications waiting, and a rotation looks up who received the trigger. Both
+        // read the database, so only direct, successful deliveries may be recorded late.
         let is_direct = batch.iter().flatten().all(|message| message.by == message.way);
         let is_sent = progress.current.results.iter().all(|result| matches!(result.fate, Fate::Sent(_)));
         if is_direct && is_sent {
@@ -184,7 +185,8 @@ async fn send_batches(
             progress.current = Unrecorded::default();
         }
     }
-    // While a receiver times out, retries of the first batches can use up every delivery's time.
+    // While a receiver times out, retries of the first batches can use up the time of every delivery, so send
+    // the overdue remainder to the fallback channel.
     let now_ms = run.now_ms();
     let overdue = batches.flatten().filter(|group| retry::is_overdue(group, now_ms));
     let fallbacks = overdue.flat_map(|group| retry::fallback_channels(group, &context.channels)).collect();
@@ -193,19 +195,20 @@ async fn send_batches(
 }
 
 async fn send(transport: &dyn Transport, group: &[Outgoing], notification: &Notification) -> Outcome {
-    // An operator's "send again" resets the number of attempts.
+    // A manual resend resets the number of attempts.
     if transport.properties().at_most_once
         && group.iter().any(|message| message.repeated && message.tries > 0)
     {
         return Outcome::Unknown {
-            reason: "an attempt before ended without an answer".to_owned(),
+            reason: "an earlier attempt ended without a response".to_owned(),
             pending: Vec::new(),
         };
     }
     transport.send(notification, &retry::pending(group)).await
 }
 
-/// Results that return a batch to the queue. It keeps its due time, so a persistent error shows as undelivered.
+/// Returns results that put a batch back in the queue. The batch keeps its due time, so a persistent error
+/// shows as undelivered.
 fn interrupted(batch: &[Vec<Outgoing>], maybe_delivered: bool) -> Unrecorded {
     let result = |group: &Vec<Outgoing>| Handed {
         ids: retry::ids(group),

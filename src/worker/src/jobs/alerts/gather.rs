@@ -1,10 +1,11 @@
-//! Which messages go together. PURE.
+//! Groups outbox rows into notifications. Pure.
 
 use elpis_monitor::channel::Target;
 use elpis_store::{Outgoing, Way};
 use std::collections::{BTreeMap, HashSet};
 
-/// Messages by way, those of one letter together. `waiting`: in the order in which they were written; some may not be due.
+/// Returns the groups to send now, by channel; each group becomes one notification. `waiting` must be in
+/// insertion order and may include rows that are not due yet.
 pub(super) fn letters(waiting: Vec<Outgoing>, ways: &[Way], now_ms: i64) -> Vec<(u32, Vec<Vec<Outgoing>>)> {
     let mut by_way: BTreeMap<u32, Vec<Outgoing>> = BTreeMap::new();
     for message in waiting {
@@ -17,28 +18,30 @@ pub(super) fn letters(waiting: Vec<Outgoing>, ways: &[Way], now_ms: i64) -> Vec<
     by_way.into_iter().map(of_way).filter(|(_, letters)| !letters.is_empty()).collect()
 }
 
-/// A service that opens and closes a problem for each message, or a command, whose arguments are about one.
+/// Returns whether the channel needs a separate notification for each problem: a service that opens and
+/// closes incidents, or a command whose arguments describe one problem.
 pub(super) fn keeps_problems(way: &Way) -> bool {
     Target::parse(&way.to, &way.service).is_ok_and(|target| target.is_per_problem())
 }
 
 fn of_way(waiting: Vec<Outgoing>, is_single: bool, now_ms: i64) -> Vec<Vec<Outgoing>> {
     let joins = |message: &Outgoing| message.gather && message.letter == 0 && !is_single;
-    // The first one that has waited long enough takes all others along.
+    // As soon as one groupable row is due, all the others are sent with it.
     let is_time = waiting.iter().any(|message| joins(message) && message.due_ms <= now_ms);
     let (mut together, mut letters) = (Vec::new(), BTreeMap::<u64, Vec<Outgoing>>::new());
     for message in waiting {
         if joins(&message) {
             together.push(message);
         } else if message.due_ms <= now_ms || (is_single && message.letter == 0) {
-            // What went together once is the same letter when it is sent again.
+            // Rows that were sent together stay in the same notification on a retry.
             let letter = if message.letter == 0 { message.id } else { message.letter };
             letters.entry(letter).or_default().push(message);
         }
     }
     let mut letters: Vec<Vec<Outgoing>> = letters.into_values().collect();
     letters.extend(Some(together).filter(|_| is_time));
-    // Who hears of an end before its begin takes the begin for a new one.
+    // Send only the first notification about each problem. A receiver that gets a resolve before its trigger
+    // would treat the trigger as a new problem.
     letters.sort_by_key(|letter| letter.first().map(|message| message.id));
     let mut told = HashSet::new();
     letters.retain(|letter| {
@@ -66,7 +69,7 @@ mod tests {
 
     #[test]
     fn two_hundred_modules_of_a_dead_switch_are_one_letter() {
-        // They fall within half a minute; the first one has waited long enough.
+        // The modules fail within half a minute, and the group is sent when the first one is due.
         let fall = |n: u64| message(n, 1, 30_000 + n as i64 * 100, true);
         let waiting: Vec<Outgoing> = (1..=200).map(fall).collect();
         assert_eq!(letters(waiting.clone(), &[], 30_099), []);
@@ -92,7 +95,8 @@ mod tests {
     fn services_that_keep_problems_hear_of_each() {
         let way = Way { id: 1, to: "https://events.pagerduty.com/v2/enqueue".into(), ..Way::default() };
         let about = |id, module| Outgoing { module: ModuleId(module), ..message(id, 1, 900, true) };
-        // At once, since they wait for no others; and the end of 7 not before its begin was taken.
+        // Sent immediately, because there is no group wait. The resolve for module 7 waits until its trigger
+        // is delivered.
         let waiting = vec![about(1, 7), about(2, 8), about(3, 7)];
         assert_eq!(ids(&letters(waiting, &[way], 100)), [(1, vec![vec![1], vec![2]])]);
     }

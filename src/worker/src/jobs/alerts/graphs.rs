@@ -1,4 +1,4 @@
-//! The graphs in emails. An email never waits long for them.
+//! Adds graphs to emails. A short timeout keeps them from delaying the email.
 
 use crate::Run;
 use elpis_monitor::ModuleId;
@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 const READ_TIMEOUT: Duration = Duration::from_millis(800);
-/// Leaves the job's other database connections to the outbox.
+/// Limits concurrent graph queries, leaving the job's other database connections to the outbox.
 static READERS: Semaphore = Semaphore::const_new(2);
 
 /// Adds graphs for the most severe problems of each notification.
@@ -21,10 +21,10 @@ pub(super) async fn add_graphs(run: &Run, notifications: &mut [Notification]) {
         let _permit = READERS.acquire().await;
         run.store.curves(&modules, window).await.map_err(|error| error.to_string())
     };
-    let timed_out = |_| Err(format!("not read within {} ms", READ_TIMEOUT.as_millis()));
+    let timed_out = |_| Err(format!("query timed out after {} ms", READ_TIMEOUT.as_millis()));
     let graphs = match timeout(READ_TIMEOUT, read).await.unwrap_or_else(timed_out) {
         Ok(graphs) => graphs,
-        Err(why) => return tracing::info!(why, "emails are sent without graphs"),
+        Err(why) => return tracing::info!(why, "sending emails without graphs"),
     };
     for notification in notifications {
         let curve = |module: u32| {

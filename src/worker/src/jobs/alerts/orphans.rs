@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs beside the dispatcher, so that a failure stops no delivery. `last_error` holds the latest attempt's error.
+/// Runs concurrently with the dispatcher, so that a failure does not stop deliveries. `last_error` holds the
+/// latest attempt's error.
 pub(super) async fn resolve_continuously(run: &Run, last_error: &mut Option<String>) -> Infallible {
     loop {
         let error = run
@@ -17,7 +18,7 @@ pub(super) async fn resolve_continuously(run: &Run, last_error: &mut Option<Stri
             .err()
             .map(|error| error.to_string());
         if let Some(error) = error.as_ref().filter(|_| error != *last_error) {
-            tracing::warn!(%error, "alerts of deleted objects are not resolved");
+            tracing::warn!(%error, "cannot resolve the alerts of deleted objects");
         }
         *last_error = error;
         sleep(INTERVAL).await;

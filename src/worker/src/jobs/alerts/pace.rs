@@ -1,4 +1,4 @@
-//! How many letters a way takes a minute. PURE.
+//! Per-channel limit on notifications per minute. Pure.
 
 use elpis_monitor::channel::{Service, Target};
 use elpis_store::{MessageKind, Outgoing, Way};
@@ -8,15 +8,16 @@ const MINUTE_MS: i64 = 60_000;
 /// A Teams workflow may post 25 messages in five minutes. It accepts more, and throttles them without a response.
 const TEAMS_PER_MINUTE: u32 = 5;
 
-/// Letters by way, those of one list together.
+/// Groups of outbox rows by channel. Each group becomes one notification.
 type Letters = Vec<(u32, Vec<Vec<Outgoing>>)>;
 
-/// When each way got its last letters, Unix milliseconds.
+/// Times of each channel's recent notifications, in Unix milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct Pace(HashMap<u32, VecDeque<i64>>);
 
 impl Pace {
-    /// Letters that may go now. The last one that a minute has room for lists all the rest; without room they wait.
+    /// Returns the notifications that may be sent now. The last one allowed in a minute combines all
+    /// remaining ones; once the limit is reached, they stay queued.
     pub(super) fn keep(&mut self, letters: Letters, ways: &[Way], now_ms: i64) -> Letters {
         let of_way = |(way, letters): (u32, Vec<Vec<Outgoing>>)| {
             let letters = match ways.iter().find(|one| one.id == way).and_then(max_per_minute) {
@@ -38,7 +39,8 @@ impl Pace {
         let sent = self.0.entry(channel).or_default();
         sent.retain(|at| *at > now_ms - MINUTE_MS);
         let room = (max as usize).saturating_sub(sent.len());
-        // What was tried before stays the letter that it was. Whoever tries a way wants to know now.
+        // Retries are exempt because they must keep their grouping, and tests because the operator is waiting
+        // for the result.
         let is_free = |one: &Outgoing| one.letter > 0 || one.kind == MessageKind::Test;
         let (mut may_go, mut new): (Vec<_>, Vec<_>) =
             letters.into_iter().partition(|letter| letter.iter().any(is_free));
@@ -52,7 +54,7 @@ impl Pace {
     }
 }
 
-/// The channel's rate limit, if it has one.
+/// Returns the channel's rate limit, if it has one.
 fn max_per_minute(channel: &Way) -> Option<u32> {
     match Target::parse(&channel.to, &channel.service) {
         Ok(target) if target.is_per_problem() => None,
@@ -89,10 +91,10 @@ mod tests {
         };
         assert_eq!(lengths(1, 0..1, 0), [1]);
         assert_eq!(lengths(1, 1..10, 1_000), [1, 8]);
-        assert_eq!(lengths(1, 10..12, 59_000), [0; 0], "they wait");
-        assert_eq!(lengths(1, 10..20, 60_000), [10], "the first one is a minute ago");
+        assert_eq!(lengths(1, 10..12, 59_000), [0; 0], "notifications over the limit stay queued");
+        assert_eq!(lengths(1, 10..20, 60_000), [10], "the first notification has left the window");
         assert_eq!(lengths(2, 0..5, 0), [1; 5]);
-        // One that is tried again has the number that its receiver may know.
+        // A retry is not limited or regrouped, because the receiver may already know its ID.
         let again = vec![(1, vec![one(7, 7), one(8, 0)])];
         assert_eq!(pace.keep(again, &ways, 60_500), [(1, vec![one(7, 7)])]);
     }

@@ -1,4 +1,5 @@
-//! Decides what happens to a notification after an attempt: done, retry, review, or the fallback channel. PURE.
+//! Decides what happens to a notification after an attempt: sent, retry, needs review, or the fallback
+//! channel. Pure.
 
 use elpis_notify::{Outcome, Retry};
 use elpis_store::{Fate, Handed, Outgoing, Way};
@@ -21,13 +22,13 @@ pub(super) fn is_repeat(group: &[Outgoing]) -> bool {
     group.iter().any(|message| message.repeated)
 }
 
-/// The recipients that earlier attempts missed; empty means all.
+/// Returns the recipients that earlier attempts missed. An empty list means all recipients.
 pub(super) fn pending(group: &[Outgoing]) -> Vec<String> {
     let stored = group.first().map_or("", |message| &message.rest);
     stored.split(',').filter(|recipient| !recipient.is_empty()).map(str::to_owned).collect()
 }
 
-/// Milliseconds since the first attempt.
+/// Returns the milliseconds since the first attempt.
 fn failing_ms(group: &[Outgoing], now_ms: i64) -> i64 {
     let first_attempt = group.iter().map(|message| message.tried_ms).filter(|at| *at > 0).min();
     first_attempt.map_or(0, |at| now_ms.saturating_sub(at))
@@ -40,7 +41,7 @@ pub(super) fn result(group: &[Outgoing], outcome: Outcome, at_most_once: bool, n
         Outcome::Sent(response) => (Fate::Sent(now_ms), response, Vec::new()),
         Outcome::Failed(reason) => (Fate::Failed, reason, pending(group)),
         Outcome::Unknown { reason, pending } => (Fate::Held, reason, or_previous(pending)),
-        // An operator asked for this repeat, and also decides on the next one.
+        // An operator requested this repeat, and must also decide on the next one.
         Outcome::Retry(retry) if at_most_once && is_repeat(group) => {
             (Fate::Held, retry.reason, or_previous(retry.pending))
         }
@@ -53,7 +54,7 @@ pub(super) fn result(group: &[Outgoing], outcome: Outcome, at_most_once: bool, n
             (Fate::Sent(now_ms), result, Vec::new())
         }
         Outcome::Retry(retry) if failing_ms(group, now_ms) > GIVE_UP_AFTER_MS => {
-            (Fate::Failed, format!("given up after a day: {}", retry.reason), or_previous(retry.pending))
+            (Fate::Failed, format!("delivery abandoned after 24 hours: {}", retry.reason), or_previous(retry.pending))
         }
         Outcome::Retry(Retry { reason, maybe_delivered, after, pending }) => {
             let tries = group.iter().map(|message| message.tries).max().unwrap_or(0);
@@ -71,12 +72,13 @@ pub(super) fn result(group: &[Outgoing], outcome: Outcome, at_most_once: bool, n
     Handed { ids: ids(group), fate, result, rest: left.join(",") }
 }
 
-/// The messages that must be copied to a fallback channel, each with that channel's ID.
+/// Returns the notifications that must be copied to a fallback channel, each with that channel's ID.
 pub(super) fn fallbacks(group: &[Outgoing], fate: Fate, channels: &[Way], now_ms: i64) -> Vec<(u64, u32)> {
     let is_undelivered = match fate {
         Fate::Sent(_) => false,
         Fate::Failed | Fate::Held => true,
-        // A long `Retry-After` must not delay the fallback: nothing looks at the notification before its next attempt.
+        // A long `Retry-After` must not delay the fallback: the notification is not examined again before its
+        // next attempt.
         Fate::Again(at_ms, _) if at_ms - now_ms > MAX_DELAY_MS => {
             failing_ms(group, now_ms) + at_ms - now_ms >= FALLBACK_AFTER_MS
         }
@@ -85,13 +87,13 @@ pub(super) fn fallbacks(group: &[Outgoing], fate: Fate, channels: &[Way], now_ms
     if is_undelivered { fallback_channels(group, channels) } else { Vec::new() }
 }
 
-/// Whether a notification that is still waiting for an attempt must go to the fallback channel.
+/// Returns whether a notification that is still waiting for an attempt must go to the fallback channel.
 pub(super) fn is_overdue(group: &[Outgoing], now_ms: i64) -> bool {
     failing_ms(group, now_ms) >= FALLBACK_AFTER_MS
         || group.iter().any(|message| now_ms.saturating_sub(message.due_ms) >= FALLBACK_AFTER_MS)
 }
 
-/// The messages that have a fallback channel, each with that channel's ID.
+/// Returns the notifications that have a fallback channel, each with that channel's ID.
 pub(super) fn fallback_channels(group: &[Outgoing], channels: &[Way]) -> Vec<(u64, u32)> {
     let fallback_of =
         |id: u32| channels.iter().find(|channel| channel.id == id).map_or(0, |channel| channel.otherwise);

@@ -5,8 +5,8 @@ use elpis_monitor::alert::seconds_until_open;
 use elpis_store::{MessageKind, Outgoing, Turn, Way, local_offset_s};
 use std::collections::{BTreeMap, HashMap};
 
-/// Sets the channel that carries each message. Messages outside that channel's hours are postponed, and later sent as
-/// one notification. Returns the others.
+/// Sets the channel that delivers each outbox row. Rows outside that channel's active hours are postponed,
+/// and later sent as one notification. Returns the remaining rows.
 pub(super) async fn route(context: &Context, mut waiting: Vec<Outgoing>, now_ms: i64) -> Vec<Outgoing> {
     let (run, channels) = (&context.run, &context.channels);
     let now_s = now_ms.div_euclid(1000);
@@ -16,13 +16,13 @@ pub(super) async fn route(context: &Context, mut waiting: Vec<Outgoing>, now_ms:
     let closed: HashMap<u32, i64> = closed.filter(|(_, left_s)| *left_s > 0).collect();
     let mut postponed: BTreeMap<i64, Vec<u64>> = BTreeMap::new();
     waiting.retain_mut(|message| {
-        // A resolve goes to whoever was on call when the trigger was sent.
+        // A resolve goes to the member who was on call when the trigger was sent.
         let at_s = if message.heard_ms > 0 { message.heard_ms.div_euclid(1000) } else { now_s };
         let member = message.member.filter(|id| channels.iter().any(|one| one.id == *id && !one.disabled));
         message.by = member.unwrap_or_else(|| {
             on_call(channels, message.way, at_s + local_offset_s(&context.settings, at_s))
         });
-        // A test is wanted now, and a retry must not miss its fallback.
+        // A test must be sent immediately, and a retry must not miss its fallback.
         let may_wait = message.kind != MessageKind::Test && message.tries == 0;
         let left_s = [message.way, message.by].iter().filter_map(|channel| closed.get(channel)).max();
         let Some(left_s) = left_s.filter(|_| may_wait) else { return true };
@@ -33,7 +33,7 @@ pub(super) async fn route(context: &Context, mut waiting: Vec<Outgoing>, now_ms:
         false
     });
     for (until_ms, ids) in postponed {
-        // The next poll tries again; other channels must not wait for that.
+        // The next poll retries this, and other channels must not wait for it.
         if let Err(error) = run.store.postpone_messages(&run.writer, &ids, until_ms).await {
             tracing::warn!(%error, "notifications could not be postponed");
         }
@@ -41,7 +41,7 @@ pub(super) async fn route(context: &Context, mut waiting: Vec<Outgoing>, now_ms:
     waiting
 }
 
-/// The member who is on call if the channel is a rotation, or else the channel itself.
+/// Returns the member who is on call if the channel is a rotation, or else the channel itself.
 fn on_call(channels: &[Way], id: u32, local_s: i64) -> u32 {
     let channel = channels.iter().find(|channel| channel.id == id && !channel.disabled);
     channel.and_then(|channel| Turn::at(channels, channel, local_s)).map_or(id, |turn| turn.way.id)

@@ -1,17 +1,17 @@
-//! What an operator should hear of the cluster, from how it was and how it is. PURE.
+//! Derives cluster events from the difference between two snapshots. Pure.
 
 use elpis_monitor::Severity;
 use elpis_node_api::{Map, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The cluster as it was seen; stored as JSON: fields are added, never changed.
+/// Snapshot of the cluster. It is stored as JSON, so fields may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Seen {
     nodes: BTreeMap<NodeId, Node>,
     master: NodeId,
-    /// Of the database; 0 = it is elsewhere.
+    /// Node of the primary database; 0 if the database is external.
     primary: NodeId,
 }
 
@@ -20,14 +20,14 @@ pub(super) struct Seen {
 struct Node {
     name: String,
     live: bool,
-    /// Another one after each start.
+    /// The node's session number, which changes with every restart.
     session: u64,
 }
 
 impl Seen {
-    /// `master`: `None` = not known now, so it is as before.
+    /// Takes a snapshot. If `master` is `None` (currently unknown), the previous master is kept.
     pub(super) fn of(map: &Map, master: Option<NodeId>, before: Option<&Seen>) -> Seen {
-        // A newcomer counts once it works.
+        // A new node is included only once it is live.
         let is_there = |(id, node): &(&NodeId, &elpis_node_api::Node)| {
             node.live || before.is_none_or(|before| before.nodes.contains_key(*id))
         };
@@ -45,7 +45,7 @@ impl Seen {
         self.nodes.get(&node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
     }
 
-    /// What has happened since then.
+    /// Returns the events that have occurred since `previous`.
     pub(super) fn since(&self, before: &Seen) -> Vec<(Severity, String)> {
         let mut news = Vec::new();
         for (id, node) in &self.nodes {
@@ -54,11 +54,11 @@ impl Seen {
             match was.map(|was| was.live) {
                 None => news.push((Severity::Informational, format!("{name} joined the cluster"))),
                 Some(true) if !node.live => {
-                    news.push((Severity::Critical, format!("{name} is down: others do its work")));
+                    news.push((Severity::Critical, format!("{name} is down: other nodes are taking over its work")));
                 }
-                Some(false) if node.live => news.push((Severity::Normal, format!("{name} is back"))),
+                Some(false) if node.live => news.push((Severity::Normal, format!("{name} is back online"))),
                 Some(true) if was.is_some_and(|was| was.session != node.session) => {
-                    news.push((Severity::Informational, format!("{name} was away for a moment")));
+                    news.push((Severity::Informational, format!("{name} was briefly unreachable")));
                 }
                 Some(_) => {}
             }
@@ -68,12 +68,12 @@ impl Seen {
         }
         if self.master != before.master && self.master != 0 {
             let text =
-                format!("{} is the master now, after {}", self.name(self.master), before.name(before.master));
+                format!("{} is now the master (previously {})", self.name(self.master), before.name(before.master));
             news.push((Severity::Informational, text));
         }
         if self.primary != before.primary && self.primary != 0 {
             let text = format!(
-                "{} leads the database now, after {}",
+                "{} is now the database primary (previously {})",
                 self.name(self.primary),
                 before.name(before.primary)
             );
@@ -104,16 +104,16 @@ mod tests {
         assert_eq!(
             texts(without.since(&well)),
             [
-                "n1 is down: others do its work",
-                "n2 is the master now, after n1",
-                "n3 leads the database now, after n1"
+                "n1 is down: other nodes are taking over its work",
+                "n2 is now the master (previously n1)",
+                "n3 is now the database primary (previously n1)"
             ]
         );
         let back = seen(&[(1, true), (2, true), (3, true)], 2, 3);
-        assert_eq!(texts(back.since(&without)), ["n1 is back"]);
+        assert_eq!(texts(back.since(&without)), ["n1 is back online"]);
         let mut anew = back.clone();
         anew.nodes.get_mut(&2).unwrap().session = 2;
-        assert_eq!(texts(anew.since(&back)), ["n2 was away for a moment"]);
+        assert_eq!(texts(anew.since(&back)), ["n2 was briefly unreachable"]);
         let other = seen(&[(2, true), (3, true), (4, true)], 2, 3);
         assert_eq!(texts(other.since(&back)), ["n4 joined the cluster", "n1 left the cluster"]);
     }

@@ -1,4 +1,4 @@
-//! Recognizes an outage afterwards, from the gap between two stored reports. Pure.
+//! Detects an outage after the fact, from the gap between two stored reports. Pure.
 
 use super::status::{ClusterStatus, Node};
 use crate::jobs::events::event;
@@ -7,22 +7,22 @@ use elpis_node_api::Role;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// No failover takes this long.
+/// Upper bound on the duration of a failover, in seconds.
 const MAX_FAILOVER_S: i64 = 45;
-/// No election takes this long.
+/// Upper bound on the duration of an election, in seconds.
 const MAX_ELECTION_S: i64 = 10;
 
-/// The time in which no report was stored, Unix seconds.
+/// A period in which no report was stored, in Unix seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gap {
     pub(super) start: i64,
     pub(super) end: i64,
-    /// The longest time within it for which this node had no quorum.
+    /// Longest time within the gap for which this node had no quorum, in seconds.
     pub(super) without_quorum_s: i64,
 }
 
 impl Gap {
-    /// Why monitoring stopped; `None` if the gap was no more than a failover, or precedes the first report.
+    /// Returns why monitoring stopped, or `None` if the gap was only a failover or precedes the first report.
     pub(super) fn cause(&self, status: &ClusterStatus) -> Option<&'static str> {
         let length_s = self.end - self.start;
         let online = || status.nodes.iter().filter(|node| node.is_online());
@@ -45,7 +45,7 @@ impl Gap {
         }
     }
 
-    /// The event that records the outage.
+    /// Returns the event that records the outage.
     pub(super) fn event(&self, cause: &str, status: &ClusterStatus, zone: &TimeZone) -> Event {
         let is_planned = status.nodes.len() < 3 && status.nodes.iter().any(|node| status.is_updating(node));
         let (severity, cause) = if is_planned {

@@ -24,7 +24,7 @@ impl Ingest {
         Ingest { link, connection: None }
     }
 
-    /// Returns once the report is committed, or with the reason why it is not.
+    /// Sends a report and waits until it is committed. Returns the reason if it is not.
     pub(super) async fn store(&mut self, time: i64, measurements: Vec<Measurement>) -> Result<(), String> {
         let mut maps = self.link.map();
         let node = owner(&maps.borrow_and_update());

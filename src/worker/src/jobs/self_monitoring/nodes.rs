@@ -1,7 +1,7 @@
 //! The modules of each node, and the cluster's fault tolerance. Pure.
 //!
-//! One failure is one critical module: figures that depend on a node or service that is down are omitted from the
-//! report, which makes their modules not applicable.
+//! Each failure makes exactly one module critical. Metrics that depend on a node or service that is down are
+//! omitted from the report, which makes their modules not applicable.
 
 use super::report::{Report, boolean, capped, numeric, tenths};
 use super::status::{ClusterStatus, Disk, Node};
@@ -11,8 +11,8 @@ use elpis_monitor::words::size;
 use elpis_node_api::{Role, ServiceMetrics};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Seconds that a failure must last before it is critical. A node must be down in two reports: restarting its daemon,
-/// as a change of the timing profile does, takes less.
+/// Seconds that a node failure must last before it is critical. The node must be down in two reports; a
+/// daemon restart, such as after a change of the timing profile, takes less time.
 const NODE_GRACE_S: i64 = 3;
 /// Long enough for a restart of the service or a database failover.
 const SERVICE_GRACE_S: i64 = 20;
@@ -22,13 +22,13 @@ const REPLICATION_GRACE_S: i64 = 90;
 const JOIN_GRACE_S: i64 = 1800;
 /// Long enough for the database to become redundant again after a node has returned.
 const TOLERANCE_GRACE_S: i64 = 120;
-/// A backlog that is `BACKLOG_S` old gets this long to drain, as it must after every outage.
+/// Seconds that a backlog older than `BACKLOG_S` is given to drain. Every outage leaves such a backlog.
 const BACKLOG_GRACE_S: i64 = 60;
 const BACKLOG_S: f64 = 30.0;
 /// Write errors are counted over this period.
 const ERROR_WINDOW_S: i64 = 60;
 
-const NOT_REPORTED: &str = "The node does not report this figure";
+const NOT_REPORTED: &str = "The node does not report this metric";
 
 /// Recent readings of each node's counter of write errors: time and count.
 #[derive(Debug, Default)]
@@ -87,12 +87,12 @@ fn fault_tolerance(report: &mut Report<'_>, status: &ClusterStatus, failed: &[&s
 struct NodeModules<'a, 'r> {
     report: &'a mut Report<'r>,
     node: &'a Node,
-    /// The node is drained or being updated, so failures on it are expected.
+    /// Whether the node is drained or being updated, so that failures on it are expected.
     in_maintenance: bool,
 }
 
 impl NodeModules<'_, '_> {
-    /// Returns whether the node, one of its services or its replication is critical.
+    /// Adds the node's modules. Returns whether the node, one of its services or its replication is critical.
     fn measure(&mut self, errors: &mut ErrorCounters) -> bool {
         let mut has_failed = self.availability();
         self.maintenance();
@@ -130,7 +130,8 @@ impl NodeModules<'_, '_> {
 
     fn maintenance(&mut self) {
         let description =
-            "How long the node has been drained or updating; failures on it are ignored meanwhile";
+            "How long the node has been drained or updating; failures on it are ignored during that \
+             time";
         let definition = numeric(self.name("maintenance"), description, "min", ("", "120.."));
         let (minutes, note) = match self.in_maintenance {
             true => {
@@ -179,7 +180,7 @@ impl NodeModules<'_, '_> {
             _ => (None, 0),
         };
         if let (Some(lag_ms), None) = (copy.lag_ms, error) {
-            let description = "How far this node's copy of the database is behind the primary";
+            let description = "How far this node's database replica is behind the primary";
             self.add_lag(numeric(self.name("replication lag"), description, "s", ("30..", "")), lag_ms);
         }
         let definition =
@@ -237,13 +238,13 @@ impl NodeModules<'_, '_> {
     }
 
     fn write_errors(&mut self, errors: &mut ErrorCounters) {
-        let description = "Writes of the data server that failed in the last minute, apart from failovers";
+        let description = "Failed database writes of the data server in the last minute, excluding failovers";
         let definition = numeric(self.name("database write errors"), description, "", ("1..", "20.."));
         let Some(count) = self.metric(Role::DataServer, |metrics| metrics.write_errors) else {
             return self.missing(Role::DataServer, definition);
         };
         let recent = errors.increase(&self.node.name, self.report.now, count);
-        let note = if recent > 0 { "The data server's log has the errors" } else { "" };
+        let note = if recent > 0 { "See the data server's log for the errors" } else { "" };
         self.report.add(
             definition,
             capped(recent as f64, self.in_maintenance.then_some(Status::Normal)),
@@ -258,14 +259,14 @@ impl NodeModules<'_, '_> {
             return self.missing(Role::Console, definition);
         };
         let days = (expires - self.report.now).div_euclid(86_400);
-        self.report.add(definition, capped(days as f64, None), if days < 0 { "It has expired" } else { "" });
+        self.report.add(definition, capped(days as f64, None), if days < 0 { "The certificate has expired" } else { "" });
     }
 
     fn metric<T>(&self, role: Role, read: impl Fn(&ServiceMetrics) -> Option<T>) -> Option<T> {
         read(&self.node.health(role)?.metrics)
     }
 
-    /// Handles a figure that `role` does not report. If the service is down, its own module reports that.
+    /// Handles a metric that `role` does not report. If the service is down, its own module reports that.
     fn missing(&mut self, role: Role, definition: Definition) {
         let Some(state) = self.node.services.get(role.as_str()) else { return };
         let service = self.name(role.as_str());
@@ -281,7 +282,8 @@ impl NodeModules<'_, '_> {
     }
 }
 
-/// The spool's disk with the levels of docs/full-disk.md: a disk is short only if both its share and its bytes are small.
+/// Rates the spool's disk by the levels in docs/full-disk.md: space is low only if both the free percentage
+/// and the free bytes are small.
 fn spool_disk((free_bytes, total_bytes): (u64, u64)) -> Disk {
     let is_below =
         |percent: u64, gib: u64| free_bytes < total_bytes / 100 * percent && free_bytes < gib << 30;

@@ -9,23 +9,24 @@ use elpis_monitor::self_monitoring::Observation;
 use elpis_store::{INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, UndeliveredCount};
 use std::collections::BTreeMap;
 
-/// Seconds that a job which is retried sooner may fail before it is critical.
+/// Seconds that a job may keep failing before it is critical, if its retry delay is shorter than this.
 const JOB_GRACE_S: i64 = 90;
-/// A job that runs all the time is healthy again once a run has lasted this long.
+/// A continuous job is healthy again once a run has lasted this many seconds.
 const STABLE_RUN_S: i64 = 30;
 /// A job that has not started this long after it was due, plus its retry interval, is stalled.
 const OVERDUE_S: i64 = 120;
-/// A run that failed within this time of a failover is not held against its job.
+/// A run that fails within this many seconds of a failover does not count as a job failure.
 const FAILOVER_S: i64 = 30;
 /// Seconds that notifications may be undeliverable before the module is critical: an operator may be fixing a channel.
 const DELIVERY_GRACE_S: i64 = 60;
 const ARCHIVING_JOB: &str = "history";
 
-/// What the database says about the cluster's background work. `Err` = it could not be read, and why.
+/// State of the cluster's background work, as read from the database. An `Err` holds the reason why a value
+/// could not be read.
 #[derive(Debug)]
 pub(super) struct Operations {
     pub(super) jobs: Result<Vec<JobRow>, String>,
-    /// `None` = backups are not configured.
+    /// `None` if backups are not configured.
     pub(super) backup: Result<Option<BackupAge>, String>,
     /// Whether a history database is in use.
     pub(super) archives: Result<bool, String>,
@@ -37,7 +38,7 @@ pub(super) struct Operations {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BackupAge {
-    /// Time of the latest verified backup, Unix seconds; `None` = there is none yet.
+    /// Time of the latest verified backup in Unix seconds, or `None` if there is none yet.
     pub(super) verified: Option<i64>,
     /// When the backup job first saw that backups are configured.
     pub(super) configured: Option<i64>,
@@ -48,7 +49,7 @@ pub(super) struct BackupAge {
 /// The last error of each failing job.
 pub(super) type JobErrors = BTreeMap<String, String>;
 
-/// Adds the modules, and returns the jobs that are failing now. `schedules`: the jobs to monitor.
+/// Adds the modules and returns the jobs that are currently failing. `schedules` lists the jobs to monitor.
 pub(super) fn measure(
     report: &mut Report<'_>,
     status: &ClusterStatus,
@@ -98,12 +99,12 @@ fn limits(report: &mut Report<'_>, hits: &Result<Vec<LimitHit>, String>) {
         (
             LimitKind::NewAgents,
             "Agent creation limit",
-            "1 while reports are refused because too many agents are new",
+            "1 while reports are rejected because too many new agents are being created",
         ),
         (
             LimitKind::Modules,
             "Module limit",
-            "Agents whose new modules are ignored because they have too many",
+            "Agents whose new modules are ignored because they have reached the module limit",
         ),
     ] {
         let definition = numeric(name.to_owned(), description, "", ("", "1.."));
@@ -127,7 +128,8 @@ fn invalid_rules(report: &mut Report<'_>, names: &Result<Vec<String>, String>) {
     }
 }
 
-/// Why a job counts as failing. While it is being retried, that is the `previous` reason.
+/// Returns why a job counts as failing, if it does. While the job is being retried, this is the `previous`
+/// reason.
 fn job_error(
     report: &mut Report<'_>,
     status: &ClusterStatus,
@@ -138,7 +140,7 @@ fn job_error(
     let ended = row.started + i64::try_from(row.took_ms / 1000).unwrap_or(0);
     let is_overdue =
         row.state != JobState::Running && row.next_run > 0 && report.now > row.next_run.max(ended);
-    // Timed from now, since every job is overdue for a moment after an outage.
+    // Timed from the first observation, because every job is briefly overdue after an outage.
     if is_overdue && report.duration_s(&format!("{} overdue", row.name)) >= OVERDUE_S + schedule.again_s {
         return Some(format!("The job is overdue, and the worker on {} has not started it", row.node));
     }

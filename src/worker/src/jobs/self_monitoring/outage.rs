@@ -1,8 +1,8 @@
-//! Notifies directly when this node has lost quorum or results are not being stored.
+//! Sends notifications directly when this node has lost quorum or results are not being stored.
 //!
-//! The outbox is in the database, so it is of no use then. Every worker therefore keeps a copy of the channels that would
-//! be notified of a node failure, which its node daemon stores encrypted. A node cannot tell an outage from its own
-//! isolation, so each one sends its own trigger and resolve.
+//! The outbox is in the database and is unavailable in these cases. Every worker therefore keeps a copy of
+//! the channels that would be notified of a node failure, which its node daemon stores encrypted. A node
+//! cannot distinguish an outage from its own isolation, so each node sends its own trigger and resolve.
 
 mod detector;
 mod incident;
@@ -33,16 +33,16 @@ use tokio::time::{sleep, timeout};
 
 const TICK: Duration = Duration::from_millis(250);
 const STATE_PATH: &str = "/v1/worker-state";
-/// Saving may not delay a notification longer than this.
+/// Timeout for loading or saving the state, which limits how long saving can delay a notification.
 const STATE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after saving has failed.
+/// Delay after a failed save, in seconds.
 const SAVE_RETRY_S: i64 = 10;
 /// Attempts to load the state before the notifier starts without it.
 const LOAD_ATTEMPTS: u32 = 5;
 /// An update of a cluster with fewer than three nodes pauses it. That is not an outage until it has lasted this long.
 const UPDATE_PAUSE_S: i64 = 900;
 
-/// What survives a restart. Stored as JSON: fields are added, never changed.
+/// State that survives a restart. It is stored as JSON, so fields may be added but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct State {
@@ -51,7 +51,7 @@ struct State {
     incidents: Vec<Incident>,
 }
 
-/// An incident's start, and a channel.
+/// An incident's start time and a channel ID.
 type DeliveryKey = (i64, u32);
 
 struct Notifier {
@@ -59,9 +59,9 @@ struct Notifier {
     runner: Option<Runner>,
     state: State,
     saved: State,
-    /// Boot-clock seconds.
+    /// Earliest time of the next save, in boot-clock seconds.
     next_save: i64,
-    /// Kept between attempts: a transport remembers failing servers and rate limits.
+    /// Cached between attempts, because a transport tracks failing servers and rate limits.
     transports: HashMap<u32, Arc<dyn Transport>>,
     attempts: JoinSet<(DeliveryKey, Attempt)>,
 }
@@ -95,7 +95,8 @@ impl Notifier {
                     break;
                 }
                 Err(error) if attempt == LOAD_ATTEMPTS => {
-                    tracing::error!(%error, "outages cannot be notified until the channels have been read from the database");
+                    tracing::error!(%error, "cannot load the stored state; outage notifications are unavailable until the \
+                     channels have been read from the database");
                 }
                 Err(_) => sleep(TICK).await,
             }
@@ -113,7 +114,8 @@ impl Notifier {
         }
     }
 
-    /// Cluster time, or the machine's time if the node has not heard from a master since it started.
+    /// Returns cluster time, or the machine's time if the node has had no contact with a master since it
+    /// started.
     fn now(&self) -> i64 {
         match self.link.gate().lease().cluster_offset_ms {
             0 => Timestamp::now().as_second(),
@@ -133,13 +135,13 @@ impl Notifier {
                     let incident = self.state.incidents.iter_mut().find(|incident| incident.began == began);
                     incident.into_iter().for_each(|incident| incident.finish(channel, attempt.clone(), now));
                 }
-                Err(error) => tracing::error!(%error, "an attempt to notify of an outage crashed"),
+                Err(error) => tracing::error!(%error, "an outage notification attempt panicked"),
             }
         }
         let open = self.state.incidents.last_mut().filter(|incident| incident.ended.is_none());
         match (verdict, open) {
             (Verdict::Healthy, Some(incident)) => {
-                tracing::info!("the outage is over");
+                tracing::info!("the outage is resolved");
                 incident.end(now);
             }
             (Verdict::Outage(cause, lasted_s), None) => self.open(cause, lasted_s, &findings.error).await,
@@ -178,7 +180,8 @@ impl Notifier {
         self.state.incidents.push(incident);
     }
 
-    /// A failure, for example on a full disk, is logged and retried. Notifications are sent regardless.
+    /// Saves the state if it has changed. A failure, for example on a full disk, is logged and retried;
+    /// notifications are sent regardless.
     async fn save(&mut self) {
         if self.state == self.saved || boottime_ms() / 1000 < self.next_save {
             return;
@@ -234,7 +237,7 @@ impl Notifier {
             (cause, Some(ended)) => (
                 if cause == Cause::Quorum { "has quorum again" } else { "can write to the database again" },
                 format!(
-                    "It lasted {}, from {}",
+                    "The outage lasted {}, starting at {}",
                     format_length(ended - incident.began),
                     format_time(incident.began, &zone)
                 ),
@@ -286,19 +289,19 @@ fn to_attempt(channel: &str, outcome: Outcome) -> Attempt {
             Attempt::Delivered
         }
         Outcome::Retry(retry) => {
-            tracing::warn!(channel, reason = retry.reason, "an outage notification is retried");
+            tracing::warn!(channel, reason = retry.reason, "an outage notification will be retried");
             let after_s =
                 retry.after.map_or(0, |after| i64::try_from(after.as_secs().min(3600)).unwrap_or(0));
             Attempt::Retry { maybe_delivered: retry.maybe_delivered, after_s, pending: retry.pending }
         }
         Outcome::Failed(reason) => {
-            tracing::error!(channel, reason, "an outage notification was refused");
+            tracing::error!(channel, reason, "an outage notification failed");
             Attempt::Failed
         }
     }
 }
 
-/// What this node knows about the cause.
+/// Describes the cause of the outage, as far as this node knows it.
 fn describe(cause: Cause, status: &Result<ClusterStatus, LinkError>, me: u64, read_error: &str) -> String {
     let status = match status {
         Ok(status) => status,

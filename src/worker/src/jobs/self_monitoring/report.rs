@@ -4,12 +4,13 @@ use elpis_monitor::self_monitoring::{Definition, Measurement, Observation};
 use elpis_monitor::{ModuleType, Status};
 use std::collections::BTreeMap;
 
-/// A figure may be missing for this long, while its service starts, before its module turns unknown.
+/// Seconds that a metric may be missing, while its service starts, before its module becomes unknown.
 const UNREADABLE_AFTER_S: i64 = 30;
-/// Characters of a note.
+/// Maximum length of a note, in characters.
 const MAX_NOTE: usize = 500;
 
-/// When each current condition was first observed, Unix seconds. It is stored, so a failover restarts no timer.
+/// When each current condition was first observed, in Unix seconds. The timers are persisted, so a failover
+/// does not restart them.
 pub(super) type Timers = BTreeMap<String, i64>;
 
 pub(super) struct Report<'a> {
@@ -20,12 +21,12 @@ pub(super) struct Report<'a> {
     pub(super) measurements: Vec<Measurement>,
 }
 
-/// A module that is up or down.
+/// Defines a module that is either up or down.
 pub(super) fn boolean(name: String, description: &str) -> Definition {
     Definition { module_type: ModuleType::GENERIC_PROC, ..numeric(name, description, "", ("", "")) }
 }
 
-/// A numeric module with these warning and critical thresholds.
+/// Defines a numeric module with the given warning and critical thresholds.
 pub(super) fn numeric(name: String, description: &str, unit: &str, thresholds: (&str, &str)) -> Definition {
     Definition {
         name,
@@ -37,7 +38,7 @@ pub(super) fn numeric(name: String, description: &str, unit: &str, thresholds: (
     }
 }
 
-/// A value that cannot make its module worse than `max_status`.
+/// Returns an observation that cannot make its module worse than `max_status`.
 pub(super) fn capped(value: f64, max_status: Option<Status>) -> Observation {
     Observation::Value { value, default_status: None, max_status }
 }
@@ -52,7 +53,7 @@ impl<'a> Report<'a> {
         Report { now, previous, timers: Timers::new(), measurements: Vec::new() }
     }
 
-    /// Records that the condition holds now, and returns for how many seconds it has.
+    /// Records that the condition holds now, and returns for how many seconds it has held.
     pub(super) fn duration_s(&mut self, condition: &str) -> i64 {
         let since = self.previous.get(condition).map_or(self.now, |since| self.now.min(*since));
         self.timers.insert(condition.to_owned(), since);
@@ -86,7 +87,7 @@ impl<'a> Report<'a> {
         is_critical
     }
 
-    /// Adds a module whose figure cannot be read. While that is `expected`, the module is omitted instead.
+    /// Adds a module whose metric cannot be read. If that is `expected`, the module is omitted instead.
     pub(super) fn add_unreadable(&mut self, definition: Definition, why: &str, expected: bool) {
         if expected {
             return;

@@ -13,7 +13,8 @@ pub(super) struct ClusterStatus {
     /// Name of the cluster.
     pub(super) cluster: Option<String>,
     pub(super) master: Option<String>,
-    /// Node failures that the cluster tolerates now, and why not more.
+    /// Number of node failures that the cluster can currently tolerate. `reason` explains why it is not
+    /// higher.
     pub(super) can_lose: u32,
     pub(super) reason: String,
     /// Present while there is no quorum.
@@ -46,7 +47,7 @@ pub(super) struct Node {
     pub(super) services: BTreeMap<String, String>,
     pub(super) service_health: BTreeMap<String, ServiceHealth>,
     pub(super) roles_off: Vec<String>,
-    /// Its version.
+    /// The node's Elpis version.
     pub(super) program: String,
     pub(super) database: Option<Replica>,
     pub(super) disk: Option<Disk>,
@@ -60,16 +61,16 @@ pub(super) struct Replica {
     pub(super) main: String,
     /// `None` if it is further behind than the master can measure.
     pub(super) lag_ms: Option<u64>,
-    /// It is a semi-synchronous replica.
+    /// Whether it is a semi-synchronous replica.
     pub(super) in_s: bool,
-    /// The primary accepts writes, or the replica acknowledges them.
+    /// Whether the primary accepts writes, or the replica acknowledges them.
     pub(super) works: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Disk {
-    /// What is stored on it.
+    /// Name of the data that is stored on the disk.
     pub(super) what: String,
     /// `enough`, `low`, `critical` or `full`.
     pub(super) room: String,
@@ -117,16 +118,17 @@ pub(super) struct Failover {
 impl ClusterStatus {
     pub(super) async fn fetch(link: &Link) -> Result<ClusterStatus, LinkError> {
         let request = elpis_node_api::request(link.socket(), Method::GET, "/v1/status", None::<&()>);
-        let timed_out = |_| LinkError::Timeout { what: "its status".into(), seconds: TIMEOUT.as_secs() };
+        let timed_out = |_| LinkError::Timeout { what: "GET /v1/status".into(), seconds: TIMEOUT.as_secs() };
         tokio::time::timeout(TIMEOUT, request).await.map_err(timed_out)?
     }
 
-    /// False during an election, and until a new master has heard from every node that counts as online.
+    /// Returns `false` during an election, and until every node that counts as online has reported to the new
+    /// master.
     pub(super) fn is_complete(&self) -> bool {
         self.master.is_some() && self.nodes.iter().all(|node| !node.is_online() || !node.services.is_empty())
     }
 
-    /// Whether a rolling update is working on this node now.
+    /// Returns whether a rolling update is currently updating this node.
     pub(super) fn is_updating(&self, node: &Node) -> bool {
         let is_current =
             |turn: &UpdateStep| turn.name == node.name && !matches!(&*turn.step, "waits" | "done");
@@ -135,7 +137,8 @@ impl ClusterStatus {
             .is_some_and(|update| update.state == "going" && update.nodes.iter().any(is_current))
     }
 
-    /// Whether a node failed or the database changed its primary between these times, Unix seconds.
+    /// Returns whether a node failed or the database changed its primary between these times, in Unix
+    /// seconds.
     pub(super) fn had_failover(&self, from: i64, to: i64) -> bool {
         let moves = self.database.iter().flat_map(|database| &database.moved);
         self.failovers.iter().chain(moves).any(|failover| (from..=to).contains(&(failover.at / 1000)))
@@ -147,7 +150,7 @@ impl Node {
         matches!(self.state.as_str(), "up" | "draining")
     }
 
-    /// Whether the node was started with this service and its role is not switched off.
+    /// Returns whether the node was started with this service and its role is not disabled.
     pub(super) fn runs(&self, role: Role) -> bool {
         self.services.contains_key(role.as_str()) && !self.roles_off.iter().any(|off| off == role.as_str())
     }

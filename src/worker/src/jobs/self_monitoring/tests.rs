@@ -1,4 +1,4 @@
-//! What the operator sees in each state of the cluster: from its status to the statuses of the modules.
+//! Tests of the module statuses that an operator sees in each state of the cluster.
 
 use super::gap::Gap;
 use super::nodes::{self, ErrorCounters};
@@ -159,11 +159,11 @@ fn a_healthy_cluster_has_no_problems_even_with_one_node_and_no_backups() {
 fn a_dead_node_is_one_critical_problem_and_its_other_modules_are_not_healthy() {
     let mut cluster = Cluster::new(3);
     cluster.stop(2);
-    assert_eq!(cluster.run_for(5), NONE, "a restart of the node daemon is shorter");
+    assert_eq!(cluster.run_for(5), NONE, "a restart of the node daemon must not raise a problem");
     assert_eq!(cluster.run_for(5), ["critical Node n2", "warning Fault tolerance"]);
     assert_eq!(cluster.run_for(3600), ["critical Node n2", "warning Fault tolerance"]);
     assert_eq!(cluster.state("Node n2: disk space").status, Status::NotInit);
-    // It returns: its services start, and its replica catches up.
+    // The node returns: its services start, and its replica catches up.
     *cluster.node(2) = node(2);
     cluster.node(2)["services"]["data-server"] = json!("starting");
     cluster.node(2)["service_health"] = json!({});
@@ -197,7 +197,7 @@ fn maintenance_is_no_problem_until_it_lasts_two_hours() {
         assert_eq!(cluster.run_for(7200), NONE);
         assert_eq!(cluster.run_for(5), ["critical Node n2: maintenance"]);
         cluster.node(3)["state"] = json!("down");
-        assert!(cluster.run_for(10).contains(&"critical Node n3".to_owned()), "other nodes are not excused");
+        assert!(cluster.run_for(10).contains(&"critical Node n3".to_owned()), "failures of other nodes are still reported");
     }
 }
 

@@ -1,14 +1,15 @@
-//! Decides when this node is in an outage, and when that is over. Pure; times are boot-clock seconds.
+//! Detects the start and end of an outage on this node. Pure; times are boot-clock seconds.
 
 use serde::{Deserialize, Serialize};
 
 /// Without a lease for this long, the node has lost quorum. Elections take a few seconds.
 const QUORUM_DELAY_S: i64 = 20;
-/// Without proof that results are stored for this long, storage has failed. Failovers take about half of it at most.
+/// Without proof that results are stored for this long, storage has failed. A failover takes at most about
+/// half as long.
 const STORAGE_DELAY_S: i64 = 40;
 /// The database gets this long to open after quorum has returned.
 const REOPEN_S: i64 = 30;
-/// Storage has failed after this long in any case: also if the node has just started, or quorum comes and goes.
+/// Storage has failed after this long in any case, even if the node has just started or quorum is flapping.
 const MAX_STORAGE_DELAY_S: i64 = 120;
 /// Proof older than this does not show that the cluster works now.
 const FRESH_S: i64 = 12;
@@ -25,9 +26,9 @@ pub(super) enum Cause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Healthy,
-    /// Too early to say either way.
+    /// Neither state can be established yet.
     Undecided,
-    /// With the seconds that it has lasted.
+    /// An outage, with its cause and its duration in seconds.
     Outage(Cause, i64),
 }
 
@@ -35,7 +36,7 @@ pub(super) enum Verdict {
 pub(super) struct Detector {
     started: i64,
     has_lease: bool,
-    /// When that last changed.
+    /// When `has_lease` last changed.
     lease_changed: i64,
     healthy_since: Option<i64>,
     longest_without_quorum_s: i64,
@@ -52,7 +53,8 @@ impl Detector {
         }
     }
 
-    /// `stored`: when results were last known to be stored; `None` = not since this process started.
+    /// Evaluates the current state. `stored` is when results were last known to be stored, or `None` if not
+    /// since this process started.
     pub(super) fn observe(&mut self, now: i64, has_lease: bool, stored: Option<i64>) -> Verdict {
         if has_lease != self.has_lease {
             (self.has_lease, self.lease_changed) = (has_lease, now);
@@ -79,7 +81,7 @@ impl Detector {
         }
     }
 
-    /// The longest time without a lease since the cluster last worked.
+    /// Returns the longest time without a lease since the cluster was last healthy.
     pub(super) fn longest_without_quorum_s(&self) -> i64 {
         self.longest_without_quorum_s
     }

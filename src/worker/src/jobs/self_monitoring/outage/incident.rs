@@ -1,4 +1,4 @@
-//! The notifications of outages, from the trigger to the resolve. Pure; times are Unix seconds.
+//! Tracks the notifications for each outage, from the trigger to the resolve. Pure; times are Unix seconds.
 
 use super::detector::Cause;
 use super::recipients::Recipient;
@@ -6,40 +6,40 @@ use serde::{Deserialize, Serialize};
 
 /// Attempts for an outage stop this long after it has ended.
 const GIVE_UP_S: i64 = 24 * 3600;
-/// Ended outages whose notifications are still being retried. Older ones are dropped.
+/// Maximum number of incidents whose notifications are still being retried. Older ones are dropped.
 const MAX_INCIDENTS: usize = 8;
-/// The first and the longest pause between attempts.
+/// Initial and maximum delay between attempts.
 const RETRY_S: (i64, i64) = (5, 60);
-/// A channel that has not accepted the trigger for this long is joined by its fallback.
+/// If a channel has not accepted the trigger within this time, its fallback channel is notified too.
 const FALLBACK_AFTER_S: i64 = 60;
 
-/// One outage as this node has seen it.
+/// One outage as observed by this node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Incident {
     pub(super) cause: Cause,
-    /// Details for the reader.
+    /// Details to include in the notification.
     pub(super) reason: String,
-    /// Identifies the incident on this node.
+    /// Start time, which identifies the incident on this node.
     pub(super) began: i64,
     pub(super) ended: Option<i64>,
     pub(super) deliveries: Vec<Delivery>,
 }
 
-/// What one channel has received of an incident.
+/// Delivery state of an incident on one channel.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Delivery {
     pub(super) recipient: Recipient,
     pub(super) stage: Stage,
-    /// Attempts of this stage.
+    /// Number of attempts in this stage.
     attempts: u32,
     /// When the trigger was first attempted.
     first_attempt: Option<i64>,
     next_attempt: i64,
-    /// An attempt is running. Found after a restart, it means that the notification may have arrived.
+    /// Whether an attempt is running. If it is set after a restart, the notification may have arrived.
     in_flight: bool,
-    /// An earlier attempt of this stage may have arrived.
+    /// Whether an earlier attempt in this stage may have arrived.
     pub(super) is_repeat: bool,
-    /// Addresses of the channel that have not accepted it yet; empty = all.
+    /// The channel's addresses that have not accepted the notification yet. Empty means all.
     pub(super) pending: Vec<String>,
 }
 
@@ -51,10 +51,10 @@ pub(super) enum Stage {
     Done,
 }
 
-/// How an attempt ended.
+/// Result of a delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
-    /// It arrived, or it may have and must not be repeated.
+    /// The notification arrived, or may have arrived and must not be repeated.
     Delivered,
     Retry {
         maybe_delivered: bool,
@@ -97,13 +97,13 @@ impl Incident {
         Incident { cause, reason, began, ended: None, deliveries: recipients.iter().map(delivery).collect() }
     }
 
-    /// Escalations and suppressed triggers that were never attempted are cancelled.
+    /// Ends the incident, and cancels escalations and suppressed triggers that were never attempted.
     pub(super) fn end(&mut self, now: i64) {
         self.ended = Some(now);
         self.deliveries.retain(|delivery| delivery.stage != Stage::Trigger || delivery.attempts > 0);
     }
 
-    /// Takes over from a process that ended during attempts.
+    /// Resumes after a restart: interrupted attempts are retried and marked as possible repeats.
     pub(super) fn resume(&mut self) {
         for delivery in self.deliveries.iter_mut().filter(|delivery| delivery.in_flight) {
             (delivery.in_flight, delivery.is_repeat) = (false, true);
@@ -154,7 +154,7 @@ impl Incident {
         }
         let Some(fallback) = fallback else { return };
         match self.deliveries.iter_mut().find(|delivery| delivery.recipient.id == fallback.id) {
-            // It was waiting for its escalation.
+            // The fallback channel was waiting for its escalation delay, so notify it now.
             Some(known) if known.stage == Stage::Trigger && known.attempts == 0 => known.next_attempt = now,
             Some(_) => {}
             None => self.deliveries.push(Delivery::new(fallback, now)),

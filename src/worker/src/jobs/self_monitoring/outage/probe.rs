@@ -1,4 +1,4 @@
-//! Reads from the database, while that is possible, what the outage notifier needs when it is not.
+//! Polls the database, while it is available, for the data that the outage notifier needs when it is not.
 
 use super::recipients::{Configuration, Recipient};
 use crate::jobs::alerts::sender_settings;
@@ -12,12 +12,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// How often rules and downtimes are checked for changes.
+/// Interval between checks for changed rules and downtimes.
 const POLL: Duration = Duration::from_millis(250);
-/// How often everything else is read.
+/// Interval between reads of all other data.
 const REFRESH: Duration = Duration::from_secs(3);
 
-/// Whom to notify of an outage, and how. Contains secrets.
+/// Recipients and delivery settings for outage notifications. Contains secrets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Routing {
@@ -35,7 +35,7 @@ pub(super) struct Findings {
     pub(super) stored: Option<i64>,
     /// Why the last read failed; empty if it succeeded.
     pub(super) error: String,
-    /// `None` until it has been read.
+    /// `None` until the routing has been read from the database.
     pub(super) routing: Option<Routing>,
 }
 
@@ -60,7 +60,8 @@ pub(super) async fn run(
             (alerting, refreshed) = (changed.or(alerting.take()), Some(Instant::now()));
             let stored = last_stored(link, &store).await?;
             findings.send_modify(|findings| findings.stored = findings.stored.max(stored));
-            // Without the rules, which the account may not read until an update has finished, the stored copy stays.
+            // During an update, the account may not be allowed to read the rules yet. The stored copy then
+            // stays in use.
             if let Some(alerting) = &alerting {
                 let routing = routing(link, &store, alerting).await?;
                 findings.send_modify(|findings| findings.routing = Some(routing));

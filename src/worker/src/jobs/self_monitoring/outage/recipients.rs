@@ -7,7 +7,7 @@ use elpis_notify::Channel;
 use elpis_store::{Alerting, Turn, Way, local_offset_s, zone};
 use serde::{Deserialize, Serialize};
 
-/// How far ahead the start of a rule's hours is searched.
+/// How far ahead to search for the start of a rule's active hours, in minutes.
 const HORIZON_MIN: i64 = 8 * 24 * 60;
 
 /// A channel with everything needed to notify it without the database.
@@ -30,13 +30,13 @@ pub(super) struct Configuration<'a> {
     pub(super) alerting: &'a Alerting,
     pub(super) channels: &'a [Way],
     pub(super) settings: &'a Settings,
-    /// The built-in agent, and its modules that say whether each node is up.
+    /// The built-in agent, and its node availability modules.
     pub(super) agent: &'a Agent,
     pub(super) modules: &'a [Module],
 }
 
 impl Configuration<'_> {
-    /// Each channel once, with the earliest time at which any rule would notify it.
+    /// Returns each channel once, with the earliest time at which any rule would notify it.
     pub(super) fn recipients(&self, now: i64) -> Vec<Recipient> {
         let agent = self.agent;
         if agent.disabled || agent.quiet || self.alerting.muted.contains(&agent.group) {
@@ -64,7 +64,8 @@ impl Configuration<'_> {
         recipients
     }
 
-    /// From when the rule would fire for a node that is down: 0 = at once, `None` = never.
+    /// Returns when the rule would start firing for a node that is down: 0 for immediately, or `None` for
+    /// never.
     fn fires_from(&self, rule: &Rule, now: i64) -> Option<i64> {
         let down = Sample { value: "0", before: Some("1"), status: Status::Critical, aggregate: None };
         if rule.disabled || !rule.template.condition.is_met(&down) {
@@ -102,7 +103,7 @@ impl Configuration<'_> {
         self.channels.iter().find(|channel| channel.id == id && !channel.disabled)
     }
 
-    /// The channel itself, or the member who is on call if it is a rotation.
+    /// Returns the channel itself, or the member who is on call if it is a rotation.
     fn recipient(&self, id: u32, now: i64) -> Option<Recipient> {
         let named = self.channel(id)?;
         let on_call = Turn::at(self.channels, named, now + local_offset_s(self.settings, now));
@@ -144,7 +145,8 @@ mod tests {
         agent: Agent,
     }
 
-    /// (channel, delay, not before, fallback) after this change to a rule that notifies channel 1.
+    /// Applies `change` to a fixture whose rule notifies channel 1. Returns (channel, delay, not before,
+    /// fallback) for each recipient.
     fn recipients(change: impl FnOnce(&mut Fixture)) -> Vec<(u32, i64, i64, Option<u32>)> {
         let channel = |id, name: &str| Way {
             id,
