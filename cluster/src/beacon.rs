@@ -1,64 +1,70 @@
-//! How a machine that waits to be let in is found on its own network: a small datagram to a multicast group, which no router
-//! passes on. PURE: what it says, and what is kept of those that come. All of it is a hint for people: anybody may send one,
-//! and nothing but an address to dial and a name to show is taken from it.
+//! Discovery of machines that are waiting to join a cluster. Each one sends a small datagram to a multicast
+//! group that routers do not forward. This module is pure: it defines the datagram and the list of discovered
+//! machines.
+//!
+//! Beacons are unauthenticated, so they are only a hint for operators: they supply an address to connect to
+//! and a name to display, nothing else.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-/// Where it is heard: a group of the local scope (RFC 2365) and the cluster port's number.
+/// Multicast destination of beacons: a local-scope group (RFC 2365) with the number of the cluster port.
 pub const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 79, 46), 7946);
-/// Between two datagrams of a machine.
+/// Interval between two beacons of a machine, in milliseconds.
 pub const PACE_MS: i64 = 5_000;
-/// One that is silent for longer waits no more.
+/// Time without a beacon after which a machine is no longer listed, in milliseconds.
 const SILENT_MS: i64 = 4 * PACE_MS;
-/// Longest datagram, in bytes.
+/// Maximum size of a datagram, in bytes.
 pub const LONGEST: usize = 256;
-/// Most machines that are kept; others wait for a place, or are let in by their address.
+/// Maximum number of listed machines. Others appear once there is room, or can be added by their address.
 const MOST: usize = 16;
-/// Version of the datagram.
+/// Version of the datagram format.
 const VERSION: u16 = 1;
-/// Longest name.
+/// Maximum length of a machine name, in bytes.
 const NAME: usize = 64;
 
-/// What a machine says while it waits.
+/// The datagram that a waiting machine sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beacon {
-    /// Version of this datagram.
+    /// Version of the datagram format.
     elpis: u16,
     name: String,
-    /// Its cluster port; its address is that of the datagram.
+    /// Cluster port of the machine. Its IP address is the datagram's source address.
     port: u16,
-    /// It runs from its medium: a restart loses its state.
+    /// Whether the machine runs from the install media, so that a restart loses its state.
     #[serde(default)]
     live: bool,
 }
 
-/// A machine that waits, as it says.
+/// A waiting machine, as described by its own beacon.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitingLine {
     pub name: String,
-    /// Its cluster port, `host:port`.
+    /// Address of its cluster port, as `host:port`.
     pub address: String,
-    /// It runs from its medium: a restart loses its state, so it is to be installed first.
+    /// Whether the machine runs from the install media. A restart then loses its state, so it should be
+    /// installed first.
     #[serde(default)]
     pub live: bool,
 }
 
 impl Beacon {
-    /// Of the machine with this name, whose cluster port this is; `live` = it runs from its medium.
+    /// Creates the beacon of a machine with this name and cluster port. `live` means that it runs from the
+    /// install media.
     #[must_use]
     pub fn new(name: &str, port: u16, live: bool) -> Beacon {
         Beacon { elpis: VERSION, name: name.to_owned(), port, live }
     }
 
-    /// As it is sent.
+    /// Encodes the beacon as a datagram.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// `None` when it is none of this version, too long, or names what is no name.
+    /// Decodes a datagram. Returns `None` if it is malformed, too long, of another version, or has an invalid
+    /// name or port.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Beacon> {
         if bytes.len() > LONGEST {
@@ -71,12 +77,12 @@ impl Beacon {
     }
 }
 
-/// The machines that were heard of lately.
+/// The machines that have recently sent a beacon.
 #[derive(Debug, Default)]
 pub struct Heard(BTreeMap<SocketAddrV4, (Beacon, i64)>);
 
 impl Heard {
-    /// A datagram came from there.
+    /// Records a datagram received from `from`. Invalid datagrams are ignored.
     pub fn take(&mut self, from: Ipv4Addr, bytes: &[u8], now_ms: i64) {
         let Some(beacon) = Beacon::read(bytes) else { return };
         if from.is_unspecified() || from.is_multicast() || from.is_broadcast() {
@@ -89,7 +95,7 @@ impl Heard {
         }
     }
 
-    /// Who waits now.
+    /// Returns the machines that are currently waiting.
     #[must_use]
     pub fn waiting(&self, now_ms: i64) -> Vec<WaitingLine> {
         let fresh = self.0.iter().filter(|(_, (_, seen_ms))| now_ms - seen_ms <= SILENT_MS);
@@ -145,7 +151,8 @@ mod tests {
         heard.take(Ipv4Addr::UNSPECIFIED, &good, 0);
         assert_eq!(heard.waiting(0), []);
         heard.take(AT, &good, 0);
-        // Many: the list is bounded, who is in it stays, and places become free.
+        // A flood of beacons: the list stays bounded, existing entries are kept, and expired entries make
+        // room.
         for port in 1..=1000 {
             heard.take(AT, &Beacon::new("x", port, false).bytes(), 1);
         }

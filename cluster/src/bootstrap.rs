@@ -1,17 +1,19 @@
-//! Forming a cluster: opening a join code, joining with its words, taking a node out.
+//! Cluster formation: creating join codes, joining with a code, and removing nodes.
 //!
-//! A join goes over TLS 1.3 between two machines that know nothing of each other but six words. Both derive a key K
-//! from the words and prove `HMAC(K, role ‖ TLS exporter ‖ pin of the own key)`, the newcomer first, before anything
-//! else is said: who sits between has another exporter, who replays has another connection, who guesses has five tries
-//! for 60 random bits. Then the member checks everything and names all that is wrong at once, or writes one entry that
-//! admits the newcomer's key and spends the code. The leader adds admitted nodes to Raft by itself.
+//! A join runs over TLS 1.3 between two machines that share only a six-word join code. Both derive a key K
+//! from the code and send `HMAC(K, role ‖ TLS exporter ‖ pin of the sender's key)` as proof, the joining node
+//! first, before it sends anything else. A man in the middle or a replay has a different exporter, and
+//! guessing is limited to five attempts against 60 random bits. The member then runs all checks. It either
+//! reports every failed check at once, or writes one entry that admits the new node's key and consumes the
+//! code. The leader adds admitted nodes to Raft automatically.
 //!
-//! A machine that waits may be let in from the other side, too: it shows six words of its own ([`wait`]), a member is told
-//! them and dials it ([`accept`]). Both prove these words in the same way, in roles of their own; then the member checks
-//! everything, opens an ordinary code and hands it over inside that connection, and the machine joins with it.
+//! A member can also start the process. A waiting machine displays its own six-word code
+//! ([`wait_for_invitation`]), and an operator enters that code on a member, which connects to the machine
+//! ([`accept`]). Both sides prove the code in the same way, with separate roles. The member then runs all
+//! checks, creates a normal join code and sends it over that connection, and the machine joins with it.
 //!
-//! Invariants: one code admits one node; a node is admitted by the key that it showed in TLS; nothing is asked of a
-//! peer, and nothing kept of it, before its proof.
+//! Invariants: one code admits one node; a node is admitted with the key that it presented in TLS; before a
+//! peer has proven the code, nothing else is requested from it and nothing about it is stored.
 
 mod accept;
 mod checks;
@@ -33,49 +35,49 @@ use crate::raft_node::{NodeError, RaftNode};
 use crate::state::Command;
 use crate::words::{self, BadCode};
 
-/// How long a code is open, in milliseconds of cluster time.
+/// Lifetime of a join code, in milliseconds of cluster time.
 pub const OPEN_MS: i64 = 60 * 60 * 1000;
-/// Wrong tries that burn a code.
+/// Number of failed attempts after which a join code is revoked.
 pub const TRIES: u32 = 5;
 
-/// What an operator carries to the new node.
+/// The join code and address that an operator enters on the new node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinWords {
-    /// Six words, separated by blanks. A secret.
+    /// The join code: six words separated by spaces. It is a secret.
     pub words: String,
-    /// Cluster time, Unix milliseconds.
+    /// Expiry in cluster time, in Unix milliseconds.
     pub expires_ms: i64,
-    /// Cluster port of the node that was asked; that of any other member serves as well.
+    /// Cluster port of the node that created the code. That of any other member works too.
     pub address: String,
 }
 
 impl std::fmt::Debug for JoinWords {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "JoinWords(.., {}, {})", self.expires_ms, self.address)
+        write!(f, "JoinInvitation(.., {}, {})", self.expires_ms, self.address)
     }
 }
 
-/// A step of a join, in this order.
+/// The steps of a join, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// TCP and TLS.
+    /// The TCP connection and the TLS handshake.
     Connect,
-    /// Deriving the key and both proofs.
+    /// Key derivation and the exchange of both proofs.
     Prove,
-    /// The member checks and admits.
+    /// The member checks the request and admits the node.
     Check,
-    /// This node's Raft starts.
+    /// This node starts Raft.
     Start,
-    /// The leader brings the state.
+    /// The leader replicates the state to this node.
     Follow,
-    /// A machine that waits hears where to go.
+    /// A waiting machine receives the address and the join code.
     Offer,
-    /// It gives its own cluster up and joins.
+    /// The waiting machine abandons its own cluster and joins.
     Join,
 }
 
 impl Step {
-    /// One word for people and scripts.
+    /// Returns the one-word name of the step, for display and for scripts.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -90,14 +92,14 @@ impl Step {
     }
 }
 
-/// A step began (`ms` is `None`) or ended after so many milliseconds.
+/// A progress report: a step has started (`ms` is `None`) or has finished after `ms` milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub step: Step,
     pub ms: Option<u64>,
 }
 
-/// Why a node did not join or leave.
+/// An error in joining or leaving a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     #[error(transparent)]
@@ -105,23 +107,29 @@ pub enum JoinError {
     #[error("{}", .0.join("; "))]
     Refused(Vec<String>),
     #[error(
-        "cannot reach {address}: {why}; give the cluster port of a running node as host:port, and open it in the firewall"
+        "cannot reach {address}: {why}; specify the cluster port of a running node as host:port, and \
+         open that port in the firewall"
     )]
     Dial { address: String, why: String },
     #[error(
-        "the other side cannot prove that it knows the words: it is not the cluster that gave them, or somebody sits between; check the address, and make a new code"
+        "the peer could not prove that it knows the join code: it is not the cluster that created the \
+         code, or the connection was intercepted; check the address and create a new code"
     )]
     NotTheCluster,
     #[error(
-        "the other side cannot prove that it knows the words: it is not the machine whose screen shows them, or somebody sits between; compare the address with that screen"
+        "the peer could not prove that it knows the join code: it is not the machine that displays the \
+         code, or the connection was intercepted; compare the address with the one on that machine's \
+         screen"
     )]
     NotTheMachine,
-    #[error("the other side did not answer in time; look at its log, then try again")]
+    #[error("the peer did not respond in time; check its log and try again")]
     Silent,
-    #[error("the talk with the other side failed: {0}; check the address and that both run the same version")]
+    #[error("communication with the peer failed: {0}; check the address and that both sides run the same \
+     version")]
     Talk(String),
     #[error(
-        "admitted as node {0}, but the leader has not brought the state yet; start this node again, it goes on by itself"
+        "admitted as node {0}, but the cluster state has not arrived from the master yet; restart this \
+         node and the join continues automatically"
     )]
     NotListed(u64),
     #[error("{0}; try again")]
@@ -131,7 +139,7 @@ pub enum JoinError {
 }
 
 impl JoinError {
-    /// Every reason by itself.
+    /// Returns each reason as a separate message.
     #[must_use]
     pub fn reasons(&self) -> Vec<String> {
         match self {
@@ -141,19 +149,19 @@ impl JoinError {
     }
 }
 
-/// Opens a join code for the place of a node that does not live: whoever joins with its words takes that place and its
-/// name, and the node is removed by the same entry.
+/// Creates a join code that replaces a node that is down. The node that joins with it takes over the old
+/// node's name, and the same entry removes the old node.
 ///
 /// # Errors
-/// When the node lives (again), or no leader takes it.
+/// If the node is up, or no leader accepts the proposal.
 pub async fn replace_node(node: &RaftNode, dead: u64) -> Result<JoinWords, JoinError> {
     open(node, Some(dead)).await
 }
 
-/// Opens a join code for one node, open for 60 minutes of cluster time and five wrong tries.
+/// Creates a join code for one node. It expires after 60 minutes of cluster time or five failed attempts.
 ///
 /// # Errors
-/// When no leader takes it.
+/// If no leader accepts the proposal.
 pub async fn add_node(node: &RaftNode) -> Result<JoinWords, JoinError> {
     open(node, None).await
 }
@@ -165,13 +173,13 @@ async fn open(node: &RaftNode, replaces: Option<u64>) -> Result<JoinWords, JoinE
     let name: String = crate::identity::new_uuid().map_err(NodeError::from)?.chars().take(8).collect();
     let now_ms = inner.cluster_time_ms().await;
     let expires_ms = now_ms.saturating_add(OPEN_MS);
-    let place = replaces.map(|dead| format!(" for the place of node {dead}")).unwrap_or_default();
-    let what = format!("join code {name} opened{place}");
+    let place = replaces.map(|dead| format!(" to replace node {dead}")).unwrap_or_default();
+    let what = format!("join code {name} created{place}");
     let tie = replaces.map(|node| Command::CodeReplaces { code: name.clone(), node });
     let open = Command::OpenJoin { code: name, verifier: key.verifier(), expires_ms, tries: TRIES };
     let audit = Command::Audit { at_ms: now_ms, who: format!("node {}", node.id()), what };
     node.propose(Command::Batch([open].into_iter().chain(tie).chain([audit]).collect())).await?;
-    // Where it is now, as the others know it.
+    // Prefer the address in the replicated state: it is the current one, which the other nodes use.
     let known = inner.snapshot().nodes.get(&node.id()).map(|node| node.address.clone());
     let address = known.unwrap_or_else(|| node.config().advertise.clone());
     Ok(JoinWords { words: words::encode(bits), expires_ms, address })

@@ -1,4 +1,5 @@
-//! Who this node is: its key, the pin of that key, and its place in the cluster, kept in the data folder.
+//! The identity of this node, stored in its data directory: its key, the pin of that key, and its enrollment
+//! in a cluster.
 
 use crate::key::ClusterKey;
 use crate::profile::Kept;
@@ -9,70 +10,74 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Version of the node file.
+/// Format version of `node.json`.
 const FILE: u16 = 1;
-/// File of the cluster key.
+/// File name of the cluster key.
 const CLUSTER_KEY: &str = "cluster.key";
 
-/// Why an identity cannot be used.
+/// An error in loading or storing the identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    #[error("cannot use {path}: {source}; check its owner and rights")]
+    #[error("cannot use {path}: {source}; check its owner and permissions")]
     File { path: PathBuf, source: std::io::Error },
     #[error(
-        "{path} cannot be read: {why}; remove this node from the cluster, empty its data folder and join again"
+        "cannot read {path}: {why}; remove this node from the cluster, empty its data directory and \
+         join again"
     )]
     Damaged { path: PathBuf, why: String },
-    #[error("cannot make a key: {0}")]
+    #[error("cannot generate a key: {0}")]
     Key(#[from] rcgen::Error),
-    #[error("the system gives no randomness; no key can be made")]
+    #[error("cannot generate a key: the system's random number generator failed")]
     Randomness,
 }
 
-/// Place of this node in its cluster. Written when it is admitted, and for a new generation or profile.
+/// This node's enrollment in its cluster (`node.json`). Written on admission, and when the generation or the
+/// timing profile changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     pub version: u16,
     pub node: u64,
-    /// Uuid of this node.
+    /// UUID of this node.
     pub uuid: String,
     pub cluster: String,
     pub generation: u64,
-    /// Pins and addresses of the members at that time, by node id: they count until the node has a state of its own.
+    /// Pins and addresses of the members at the time of admission, by node ID. They are used until the node
+    /// has the replicated state.
     pub peers: BTreeMap<u64, Peer>,
-    /// With which timings its Raft is started; `None` = written by a program that knew of none.
+    /// The timing profile that Raft starts with. `None` if the file was written by a version without
+    /// profiles.
     #[serde(default)]
     pub profile: Option<Kept>,
 }
 
-/// A member as seen when this node joined.
+/// A member as it was known when this node joined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     pub spki: String,
     pub address: String,
 }
 
-/// Key and place.
+/// A node's key and its enrollment in a cluster.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Pin of this node's own key, hex.
+    /// Pin of this node's key, in hex.
     pub spki: String,
-    /// `None` until it belongs to a cluster.
+    /// `None` until the node belongs to a cluster.
     pub place: Option<Place>,
-    /// Boot id of the kernel: tells a restarted process from a copied machine.
+    /// The kernel's boot ID, which distinguishes a restarted process from a cloned machine.
     pub boot_id: String,
     pub(crate) certificate: CertificateDer<'static>,
     pub(crate) key: Arc<PrivateKeyDer<'static>>,
-    /// The cluster's; `None` until it belongs to one.
+    /// `None` until the node belongs to a cluster.
     pub(crate) cluster_key: Option<ClusterKey>,
     folder: PathBuf,
 }
 
 impl Identity {
-    /// Reads key and place from the folder; makes the folder and the key the first time.
+    /// Loads the identity from the data directory. Creates the directory and the key on first use.
     ///
     /// # Errors
-    /// When the folder or a file in it cannot be used.
+    /// If the directory or a file in it is inaccessible or corrupt.
     pub fn open(folder: &Path) -> Result<Self, IdentityError> {
         let at = |path: &Path| {
             let path = path.to_owned();
@@ -93,7 +98,7 @@ impl Identity {
         let certificate = elpis_tls::carrying(&pair)?;
         let spki = elpis_tls::spki_pin(&certificate).ok_or_else(|| IdentityError::Damaged {
             path: path.clone(),
-            why: "its certificate is odd".to_owned(),
+            why: "the certificate for this key is invalid".to_owned(),
         })?;
         let place_path = folder.join("node.json");
         let place = match std::fs::read(&place_path) {
@@ -115,12 +120,13 @@ impl Identity {
         })
     }
 
-    /// Makes the key of a new cluster and keeps it.
+    /// Generates and stores the key of a new cluster.
     pub(crate) fn make_cluster_key(&mut self) -> Result<(), IdentityError> {
         self.keep_cluster_key(ClusterKey::random().ok_or(IdentityError::Randomness)?)
     }
 
-    /// Keeps the cluster's key. Before the place: a node that has one has the key, too.
+    /// Stores the cluster key. Call this before saving the enrollment, so that an enrolled node always has
+    /// the key.
     pub(crate) fn keep_cluster_key(&mut self, key: ClusterKey) -> Result<(), IdentityError> {
         let path = self.folder.join(CLUSTER_KEY);
         write_whole(&path, key.text().as_bytes()).map_err(|source| IdentityError::File { path, source })?;
@@ -128,10 +134,10 @@ impl Identity {
         Ok(())
     }
 
-    /// Keeps the place for ever.
+    /// Stores the enrollment durably.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// If `node.json` cannot be written.
     pub fn settle(&mut self, mut place: Place) -> Result<(), IdentityError> {
         place.version = FILE;
         let path = self.folder.join("node.json");
@@ -142,13 +148,13 @@ impl Identity {
         Ok(())
     }
 
-    /// The cluster's key; `None` until the node belongs to one.
+    /// Returns the cluster key, or `None` if the node does not belong to a cluster yet.
     #[must_use]
     pub fn cluster_key(&self) -> Option<&ClusterKey> {
         self.cluster_key.as_ref()
     }
 
-    /// Folder with key, place and log.
+    /// Returns the data directory, which holds the key, the enrollment and the Raft log.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
@@ -159,7 +165,7 @@ fn read_cluster_key(path: &Path) -> Result<Option<ClusterKey>, IdentityError> {
     match std::fs::read_to_string(path) {
         Ok(text) => match ClusterKey::read(&text) {
             Some(key) => Ok(Some(key)),
-            None => Err(IdentityError::Damaged { path: path.to_owned(), why: "it holds no key".to_owned() }),
+            None => Err(IdentityError::Damaged { path: path.to_owned(), why: "the file does not contain a valid key".to_owned() }),
         },
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(IdentityError::File { path: path.to_owned(), source }),
@@ -170,20 +176,20 @@ fn read_place(path: &Path, body: &[u8]) -> Result<Place, IdentityError> {
     let damaged = |why: String| IdentityError::Damaged { path: path.to_owned(), why };
     let place: Place = serde_json::from_slice(body).map_err(|e| damaged(e.to_string()))?;
     if place.version != FILE {
-        return Err(damaged(format!("it has version {}, this program knows {FILE}", place.version)));
+        return Err(damaged(format!("the file has format version {}, but this version of Elpis supports {FILE}", place.version)));
     }
     Ok(place)
 }
 
-/// For its owner alone, and whole or not at all.
+/// Writes a file atomically, accessible only to its owner.
 pub(crate) fn write_whole(path: &Path, body: &[u8]) -> std::io::Result<()> {
     elpis_node_api::durable::write_whole(path, body, 0o600)
 }
 
-/// A random uuid (version 4).
+/// Generates a random (version 4) UUID.
 ///
 /// # Errors
-/// When the system has no randomness.
+/// If the system's random number generator fails.
 pub fn new_uuid() -> Result<String, rcgen::Error> {
     let mut bytes = [0u8; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| rcgen::Error::RingUnspecified)?;

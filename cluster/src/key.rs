@@ -1,7 +1,8 @@
-//! The cluster key: 32 random bytes that every member holds and the log does not.
+//! The cluster key: 32 random bytes that every member holds and that never appear in the Raft log.
 //!
-//! The first node makes it, a newcomer gets it at the end of its join. What the log must not show is sealed with it;
-//! the passwords of nodes' database accounts are derived from it, so that they are stored nowhere.
+//! The first node generates it, and a new node receives it at the end of its join. It encrypts the secrets in
+//! the log. The passwords of the nodes' database accounts are derived from it, so they are not stored
+//! anywhere.
 
 use crate::types::{hex, unhex};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -9,10 +10,10 @@ use aws_lc_rs::hmac;
 use elpis_node_api::{NodeId, Role};
 use std::fmt;
 
-/// What a sealed text begins with; its number is the version of the form.
+/// Prefix of an encrypted value. The digit is the format version.
 const SEALED: &str = "sealed1:";
 
-/// The key.
+/// The secret that all members of a cluster share.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey([u8; 32]);
 
@@ -23,7 +24,7 @@ impl fmt::Debug for ClusterKey {
 }
 
 impl ClusterKey {
-    /// A new one; `None` when the system has no randomness.
+    /// Generates a key. Returns `None` if the system's random number generator fails.
     #[must_use]
     pub fn random() -> Option<ClusterKey> {
         let mut bytes = [0; 32];
@@ -31,23 +32,23 @@ impl ClusterKey {
         Some(ClusterKey(bytes))
     }
 
-    /// As kept on disk and handed to a newcomer.
+    /// Returns the key in hex, as it is stored on disk and sent to a joining node.
     pub(crate) fn text(&self) -> String {
         hex(&self.0)
     }
 
-    /// `None` when it is no key.
+    /// Parses a key from hex. Returns `None` if the text is not a valid key.
     pub(crate) fn read(text: &str) -> Option<ClusterKey> {
         unhex(text.trim())?.try_into().ok().map(ClusterKey)
     }
 
-    /// A key for one purpose.
+    /// Derives a subkey for one purpose.
     fn purpose(&self, purpose: &str) -> [u8; 32] {
         mac(&self.0, purpose.as_bytes())
     }
 
-    /// Seals a text for a place in the state. The same text at the same place gives the same, so that a repeated order
-    /// is known as one: the nonce is made of both.
+    /// Encrypts a text for the field of the state that `context` names. The nonce is derived from both
+    /// arguments, so encryption is deterministic and a repeated command is recognized as a duplicate.
     #[must_use]
     pub fn seal(&self, place: &str, text: &str) -> Option<String> {
         let message = [&(place.len() as u64).to_be_bytes()[..], place.as_bytes(), text.as_bytes()].concat();
@@ -64,8 +65,8 @@ impl ClusterKey {
         Some(format!("{SEALED}{}{}", hex(&nonce), hex(&sealed)))
     }
 
-    /// The text that was sealed for this place; `None` when it was sealed with another key, or is damaged. A text that
-    /// was never sealed is returned as it is: programs of before kept it so.
+    /// Decrypts a value that was encrypted for `context`. Returns `None` if it was encrypted with another key
+    /// or is corrupt. An unencrypted value is returned unchanged, because earlier versions stored plain text.
     #[must_use]
     pub fn open(&self, place: &str, sealed: &str) -> Option<String> {
         let Some(body) = sealed.strip_prefix(SEALED) else { return Some(sealed.to_owned()) };
@@ -80,27 +81,27 @@ impl ClusterKey {
         UnboundKey::new(&AES_256_GCM, &self.purpose("seal")).ok().map(LessSafeKey::new)
     }
 
-    /// Key with which the cluster reads its own backups.
+    /// Derives the key with which the cluster decrypts its own backups.
     #[must_use]
     pub fn backup(&self) -> [u8; 32] {
         self.purpose("backup")
     }
 
-    /// Password of a node's database account.
+    /// Derives the password of a node's database account.
     #[must_use]
     pub fn account_password(&self, node: NodeId, role: Role, generation: u64) -> String {
         let whose = format!("{node}/{}/{generation}", role.as_str());
         hex(&mac(&self.purpose("database account"), whose.as_bytes()))
     }
 
-    /// Password of the account of the history database that the nodes run. It stands in the main database, too, and stays
-    /// the same when the cluster goes on with one node.
+    /// Derives the account password of the history database that the nodes run. It is also stored in the main
+    /// database, and does not change when the cluster is recovered on one node.
     #[must_use]
     pub fn history_password(&self) -> String {
         hex(&mac(&self.purpose("database account"), b"history"))
     }
 
-    /// Password of the account under which a node's database server replicates.
+    /// Derives the password of the replication account of a node's database server.
     #[must_use]
     pub fn replication_password(&self, node: NodeId, generation: u64) -> String {
         let whose = format!("{node}/replication/{generation}");
@@ -108,7 +109,7 @@ impl ClusterKey {
     }
 }
 
-/// A password of random digits.
+/// Generates a random password of hex digits.
 pub(crate) fn random_password() -> Option<String> {
     let mut bytes = [0; 24];
     aws_lc_rs::rand::fill(&mut bytes).ok()?;
@@ -151,7 +152,7 @@ mod tests {
     fn every_account_has_a_password_of_its_own_for_ever() {
         let key = ClusterKey([7; 32]);
         let one = key.account_password(2, Role::DataServer, 1);
-        // Stored accounts rely on it: this never changes.
+        // Existing accounts depend on this value, so it must never change.
         assert_eq!(one, "4e1ec5be19b702de071509c32e13cc6821234eebd711e9e29f536f30761df140");
         assert_ne!(one, key.account_password(3, Role::DataServer, 1));
         assert_ne!(one, key.account_password(2, Role::Console, 1));

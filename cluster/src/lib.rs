@@ -1,6 +1,7 @@
-//! The cluster: one Raft group that says who may act, in which session, on which shards.
+//! The cluster: one Raft group that decides which node may act, in which session and on which shards.
 //!
-//! What is decided stands in `elpis-cluster-core`, pure. Here is what carries it out: openraft, sockets, files, clocks.
+//! The decision logic is pure and lives in `elpis-cluster-core`. This crate runs it with openraft, sockets,
+//! files and clocks.
 
 pub mod agent;
 pub mod beacon;

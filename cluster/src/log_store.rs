@@ -1,6 +1,8 @@
-//! Raft's log, vote and snapshot on disk: one redb file, one durable write transaction a batch.
+//! On-disk storage of the Raft log, vote and snapshot: one redb file, with one durable write transaction per
+//! batch.
 //!
-//! Every record begins with `RECORD`, its version; the rest is JSON, so that a later version can add fields.
+//! Each record starts with a version byte (`RECORD_VERSION`). The rest is JSON, so that later versions can
+//! add fields.
 
 use crate::planted;
 use crate::types::{Config, TypeConfig};
@@ -19,15 +21,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Version of every record in the file.
+/// Format version of every record in the file.
 const RECORD: u8 = 1;
 const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log");
 const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta");
 
-/// How long an opened file is waited for: somebody else has it, if it lasts longer.
+/// How long to wait for the file's lock. If it is held for longer, the file is assumed to be in use.
 const LET_GO: Duration = Duration::from_secs(2);
 
-/// The file. Clones share it.
+/// Handle to the store. Clones share the same file.
 pub struct LogStore<C = TypeConfig> {
     db: Arc<Database>,
     config: PhantomData<fn() -> C>,
@@ -46,17 +48,19 @@ impl<C> Debug for LogStore<C> {
 }
 
 impl<C: Config> LogStore<C> {
-    /// Opens or makes the file and checks it through.
+    /// Opens or creates the file and checks its integrity.
     ///
     /// # Errors
-    /// When it cannot be opened, or is damaged: then this node must be replaced under a new id.
+    /// If the file cannot be opened or is corrupt. A node with a corrupt log must be replaced, under a new
+    /// ID.
     pub async fn open(path: &Path) -> io::Result<Self> {
         let path = path.to_owned();
         C::blocking(move || Self::check(Self::create(&path).map_err(other)?, &path.display().to_string()))
             .await
     }
 
-    /// A node that was stopped in this process lets its file go with its last task, a moment after its end.
+    /// Opens the database and retries while it is locked. A node that was stopped in this process releases
+    /// the file only when its last task ends, shortly after shutdown.
     fn create(path: &Path) -> Result<Database, DatabaseError> {
         let began = Instant::now();
         loop {
@@ -69,10 +73,10 @@ impl<C: Config> LogStore<C> {
         }
     }
 
-    /// The same on something else than a file.
+    /// Opens the store on a custom storage backend instead of a file.
     ///
     /// # Errors
-    /// As [`open`](Self::open).
+    /// The same as for [`open`](Self::open).
     pub async fn open_backend(backend: impl StorageBackend) -> io::Result<Self> {
         C::blocking(move || {
             let db = Database::builder().create_with_backend(backend).map_err(other)?;
@@ -83,12 +87,13 @@ impl<C: Config> LogStore<C> {
 
     fn check(mut db: Database, name: &str) -> io::Result<Self> {
         if !db.check_integrity().map_err(other)? {
-            // redb repaired what a crash left open; a second check must be clean.
+            // redb has repaired the effects of a crash, so a second check must pass.
             tracing::warn!(name, "the Raft log was not closed cleanly and was repaired");
             if !db.check_integrity().map_err(other)? {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    format!("the Raft log {name} is damaged; remove this node and join it again"),
+                    format!("the Raft log {name} is corrupt; remove this node from the cluster and join it \
+                     again"),
                 ));
             }
         }
@@ -107,7 +112,7 @@ impl<C: Config> LogStore<C> {
         C::blocking(move || work(&db)).await
     }
 
-    /// Reads a record of the meta table.
+    /// Reads a record from the meta table.
     pub(crate) async fn get<T: DeserializeOwned + Send + 'static>(
         &self,
         key: &'static str,
@@ -115,7 +120,7 @@ impl<C: Config> LogStore<C> {
         self.run(move |db| read_meta(db, key)).await
     }
 
-    /// Writes a record of the meta table.
+    /// Writes a record to the meta table.
     pub(crate) async fn put<T: Serialize>(
         &self,
         key: &'static str,
@@ -132,7 +137,7 @@ impl<C: Config> LogStore<C> {
         .await
     }
 
-    /// Writes the snapshot: its meta record and its bytes, in one transaction.
+    /// Writes the snapshot's metadata and data in one transaction.
     pub(crate) async fn put_snapshot<T: Serialize>(&self, meta: &T, data: Vec<u8>) -> io::Result<()> {
         let meta = encode(meta)?;
         self.run(move |db| {
@@ -165,11 +170,11 @@ impl<C: Config> LogStore<C> {
         .await
     }
 
-    /// Who led before the leader `me` of `term`: the last other one that the log names. openraft lets two lead one
-    /// term, the one with the higher id after the other.
+    /// Returns the predecessor of the leader `me` of `term`: the most recent earlier leader in the log. In
+    /// openraft a term can have two leaders in succession, the one with the higher ID second.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// If the file cannot be read.
     pub async fn leader_before(&self, term: u64, me: u64) -> io::Result<Option<u64>> {
         self.run(move |db| {
             let read = db.begin_read().map_err(other)?;
@@ -214,10 +219,11 @@ fn decode<T: DeserializeOwned>(record: &[u8]) -> io::Result<T> {
         Some((version, _)) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "a record of the Raft log has version {version}, this program reads {RECORD}; start the newer program"
+                "a record in the Raft log has format version {version}, but this version of Elpis \
+                 supports {RECORD}; run the newer version"
             ),
         )),
-        None => Err(io::Error::new(io::ErrorKind::InvalidData, "an empty record in the Raft log")),
+        None => Err(io::Error::new(io::ErrorKind::InvalidData, "the Raft log contains an empty record")),
     }
 }
 
@@ -269,7 +275,8 @@ impl<C: Config> RaftLogStorage<C> for LogStore<C> {
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
-        // Only spares a restarted node the wait for its leader: losing it is harmless, so no fsync.
+        // This only saves a restarted node from waiting for the leader. Losing it is harmless, so there is no
+        // fsync.
         self.put("committed", &committed, Durability::None).await
     }
 

@@ -1,7 +1,8 @@
-//! Frames between members over mutual TLS.
+//! Framed messages between members over mutual TLS.
 //!
-//! A frame is a length (u32), a kind (u8) and a body. A connection carries one question at a time; heartbeats, log,
-//! votes, snapshots, proposals and custom calls each have a connection of their own, so that none waits for another.
+//! A frame consists of a length (u32), a kind (u8) and a body. A connection carries one request at a time.
+//! Heartbeats, log entries, votes, snapshots, proposals and custom calls each use a separate connection, so
+//! that they do not block each other.
 
 mod client;
 mod server;
@@ -17,18 +18,19 @@ use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Largest frame: a snapshot and its head.
+/// Maximum frame size in bytes: a snapshot plus its header.
 pub const FRAME_MAX: usize = crate::state_machine::SNAPSHOT_MAX + 64 * 1024;
-/// Largest frame before the peer is known.
+/// Maximum frame size in bytes before the peer is authenticated.
 pub const GREETING_MAX: usize = 16 * 1024;
-/// Time until a member takes a connection.
+/// Timeout for connecting to a member.
 pub const CONNECT: Duration = Duration::from_secs(3);
-/// Time for TLS and the greeting: a busy machine needs long for it, and would need longer if it had to begin anew.
+/// Timeout for the TLS handshake and the hello exchange. It is generous because a busy machine is slow at
+/// both, and starting over would take even longer.
 pub const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Time for the rest of a frame once its length is there.
+/// Timeout for the rest of a frame after its length has arrived.
 pub const BODY: Duration = Duration::from_secs(10);
 
-/// What a frame asks.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -61,20 +63,20 @@ impl Kind {
     ];
 }
 
-/// Why a question to a member got no answer.
+/// An error in a request to a member.
 #[derive(Debug, thiserror::Error)]
 pub enum NetError {
-    #[error("node {0} is not known here; wait until this node has caught up, or list the members")]
+    #[error("node {0} is unknown to this node; wait until this node has caught up, or check the list of members")]
     Unknown(u64),
     #[error("node {node} at {address}: {why}")]
     Unreachable { node: u64, address: String, why: String },
-    #[error("node {0} did not answer in time")]
+    #[error("node {0} did not respond in time")]
     Timeout(u64),
-    #[error("node {node} refused: {why}")]
+    #[error("node {node} rejected the request: {why}")]
     Refused { node: u64, why: String },
 }
 
-/// First frame of each side of a connection between members.
+/// The first frame that each side sends on a connection between members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) protocol: u16,
@@ -82,42 +84,43 @@ pub(crate) struct Hello {
     pub(crate) generation: u64,
     pub(crate) node: u64,
     pub(crate) boot_id: String,
-    /// `None` = of a program that knows no profiles.
+    /// `None` if the sender's version has no timing profiles.
     #[serde(default)]
     pub(crate) profile: Option<Greeting>,
 }
 
 impl Hello {
-    /// What does not fit, or nothing.
+    /// Returns the reason why this peer is incompatible with the local node, if there is one.
     pub(crate) fn misfit(&self, mine: &Hello) -> Option<String> {
         if self.protocol != mine.protocol {
-            return Some(format!("protocol {} against {PROTOCOL}; update the older program", self.protocol));
+            return Some(format!("protocol {} is incompatible with protocol {PROTOCOL}; update the node with the older \
+             version", self.protocol));
         }
         if self.cluster != mine.cluster {
             return Some(format!(
-                "cluster {} against {}; this is a node of another cluster",
+                "cluster ID {} does not match {}; the node belongs to another cluster",
                 self.cluster, mine.cluster
             ));
         }
         if self.generation != mine.generation {
             let (late, early) = if self.generation > mine.generation { (self, mine) } else { (mine, self) };
             return Some(format!(
-                "the cluster went on as generation {} without node {}, which is of generation {}: reset node {}, empty \
-                 its data folder and join it again",
+                "the cluster was recovered as generation {} without node {}, which is in generation \
+                 {}: reset node {}, empty its data directory and join it again",
                 late.generation, early.node, early.generation, early.node
             ));
         }
         match (&self.profile, &mine.profile) {
             (Some(its), Some(own)) => its.misfit(self.node, own, mine.node),
             (None, Some(own)) if own.step > 0 => Some(format!(
-                "the program of node {} is too old to know the timings that the cluster agreed on; update it",
+                "the version on node {} is too old to support the cluster's timing profile; update it",
                 self.node
             )),
             _ => None,
         }
     }
 
-    /// Whether this is of a later generation of my cluster.
+    /// Returns whether the sender is in a later generation of the same cluster as `local`.
     pub(crate) fn is_later(&self, mine: &Hello) -> bool {
         (self.protocol, &self.cluster) == (mine.protocol, &mine.cluster) && self.generation > mine.generation
     }
@@ -137,7 +140,7 @@ pub(crate) async fn write_frame<W: AsyncWrite + Unpin>(
     to.flush().await
 }
 
-/// Reads a frame; waits for its length without limit, since a member may have nothing to ask for hours.
+/// Reads a frame. There is no timeout for its length, because a member may send no request for hours.
 pub(crate) async fn read_frame<R: AsyncRead + Unpin>(
     from: &mut R,
     max: usize,
@@ -146,7 +149,7 @@ pub(crate) async fn read_frame<R: AsyncRead + Unpin>(
     if length == 0 || length > max {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("a frame of {length} bytes, at most {max} are taken"),
+            format!("invalid frame length of {length} bytes; the maximum is {max}"),
         ));
     }
     let mut body = vec![0; length];
@@ -154,7 +157,7 @@ pub(crate) async fn read_frame<R: AsyncRead + Unpin>(
     let number = body.remove(0);
     let kind = Kind::ALL
         .get(usize::from(number))
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("unknown frame {number}")))?;
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("unknown frame type {number}")))?;
     Ok((*kind, body))
 }
 
@@ -175,7 +178,7 @@ mod tests {
         let (old, new) = (hello("c", 1, 2), hello("c", 2, 4));
         assert_eq!(old.misfit(&hello("c", 1, 3)), None);
         for why in [old.misfit(&new), new.misfit(&old)] {
-            assert!(why.unwrap().contains("reset node 2, empty its data folder and join it again"));
+            assert!(why.unwrap().contains("reset node 2, empty its data directory and join it again"));
         }
         assert!(new.is_later(&old) && !old.is_later(&new) && !old.is_later(&old));
         let stranger = hello("d", 3, 5);

@@ -1,4 +1,4 @@
-//! This node's part in the Raft group: the face that the node agent works with.
+//! This node's part of the Raft group: the interface that the node daemon uses.
 
 mod asks;
 mod error;
@@ -36,28 +36,29 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-/// How long a custom call waits.
+/// Timeout for a custom call.
 const CALL: Duration = Duration::from_millis(400);
-/// How long a starting voter listens to greetings before it stands.
+/// How long a starting voter waits for the other members' hellos before it stands for election.
 const GREET: Duration = Duration::from_millis(500);
 
-/// What this node is started with.
+/// Startup configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub data_dir: PathBuf,
     pub name: String,
-    /// Cluster port.
+    /// Listen address of the cluster port.
     pub listen: SocketAddr,
-    /// Address at which the other nodes reach it.
+    /// Address at which the other nodes reach this node.
     pub advertise: String,
     pub spool_address: String,
     pub console_address: String,
     pub gate_address: String,
-    /// With which timings a cluster that it makes begins; also those of a node whose place names none.
+    /// Initial timing profile of a cluster that this node creates. Also used if the node's enrollment
+    /// specifies none.
     pub profile: Profile,
 }
 
-/// Handler of custom calls: (peer, kind, body).
+/// Handler for custom calls. Its arguments are the peer, the kind and the body.
 pub type CallHandler =
     Arc<dyn Fn(u64, String, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
@@ -66,7 +67,7 @@ type TheRaft = Raft<TypeConfig, StateMachine>;
 pub(crate) struct Inner {
     config: Config,
     id: u64,
-    /// With which timings Raft was started here.
+    /// The timing profile that Raft was started with on this node.
     patience: Profile,
     raft: TheRaft,
     peers: Arc<Peers>,
@@ -76,23 +77,25 @@ pub(crate) struct Inner {
     sole: std::sync::atomic::AtomicBool,
     elected: Mutex<Option<view::Elected>>,
     transferring: AtomicU64,
-    /// Difference of the clocks, and since when (monotonic): it changes only in suspend.
+    /// Offset between the boot and monotonic clocks, and the monotonic time of its last change, in
+    /// milliseconds. It changes only across a suspend.
     suspend: Mutex<(i64, i64)>,
     handler: RwLock<Option<CallHandler>>,
-    /// Live boot id by member, with the time of its last frame.
+    /// Current boot ID of each member, with the time of its last frame.
     boots: Mutex<BTreeMap<u64, (String, i64)>>,
-    /// Membership changes, one at a time.
+    /// Serializes membership changes.
     changing: tokio::sync::Mutex<()>,
-    /// `CLOCK_MONOTONIC` of the last change of the membership seen here, at first of the start.
+    /// `CLOCK_MONOTONIC` time of the last membership change seen by this node, in milliseconds. Initially the
+    /// start time.
     changed_at: AtomicI64,
-    /// Machines that join through this node.
+    /// Limits the joins that this node serves.
     pub(crate) door: crate::bootstrap::Door,
-    /// This machine's own words, while it waits to be let in elsewhere.
+    /// This machine's own code, while it waits for an invitation from another cluster.
     pub(crate) waits: crate::bootstrap::Waits,
 }
 
-/// This node's Raft, its port and its connections. Clones share it; it stops with [`RaftNode::shutdown`] or when the
-/// last clone goes.
+/// This node's Raft instance, cluster port and connections. Clones share them. They stop on
+/// [`RaftNode::shutdown`] or when the last clone is dropped.
 #[derive(Clone)]
 pub struct RaftNode {
     inner: Arc<Inner>,
@@ -108,10 +111,11 @@ impl std::fmt::Debug for RaftNode {
 }
 
 impl RaftNode {
-    /// Starts from what is on disk. The node must belong to a cluster: see [`RaftNode::init_cluster`].
+    /// Starts the node from its state on disk. The node must belong to a cluster: see
+    /// [`RaftNode::init_cluster`].
     ///
     /// # Errors
-    /// When it belongs to none, or the port or the disk cannot be used.
+    /// If the node belongs to no cluster, or the port or the disk cannot be used.
     pub async fn start(config: Config, identity: Identity) -> Result<RaftNode, NodeError> {
         let place = identity.place.clone().ok_or(NodeError::NoCluster)?;
         let listener = TcpListener::bind(config.listen)
@@ -139,7 +143,8 @@ impl RaftNode {
             Raft::build(place.node, raft_config, Factory(Arc::clone(&peers)), store.clone(), machine)
                 .await
                 .map_err(NodeError::raft)?;
-        // A restarted voter has forgotten which leader it promised not to depose: it keeps still for election_max.
+        // A restarted voter has forgotten which leader it promised not to depose, so it stays out of
+        // elections for election_max.
         raft.runtime_config().elect(false);
         raft.run();
         let voters: Vec<u64> = raft
@@ -180,7 +185,7 @@ impl RaftNode {
         } else {
             let (inner, token) = (Arc::clone(&inner), token.clone());
             tasks.spawn(async move {
-                // Whether the cluster went on without it, before it stands.
+                // Before standing for election, check whether the cluster was recovered without this node.
                 let greeted = async { tokio::join!(tokio::time::sleep(wait), inner.peers.greet_all(GREET)) };
                 tokio::select! {
                     () = token.cancelled() => {}
@@ -193,10 +198,11 @@ impl RaftNode {
         Ok(RaftNode { inner, tasks, _stop: Arc::new(token.clone().drop_guard()), token })
     }
 
-    /// Makes a cluster of one node. Nothing is kept of a try that failed half-way: its node file is written last.
+    /// Creates a single-node cluster. `node.json` is written last, so an attempt that fails partway has no
+    /// lasting effect.
     ///
     /// # Errors
-    /// When this node belongs to a cluster already, or the port or the disk cannot be used.
+    /// If this node already belongs to a cluster, or the port or the disk cannot be used.
     pub async fn init_cluster(
         config: Config,
         identity: &mut Identity,
@@ -206,7 +212,7 @@ impl RaftNode {
             return Err(NodeError::HasCluster(place.cluster.clone()));
         }
         let (cluster, uuid) = (crate::identity::new_uuid()?, crate::identity::new_uuid()?);
-        // The first step of what is agreed on.
+        // The initial profile is step 1 of the agreed timing profile.
         let profile = Some(Kept { patience: config.profile, step: 1 });
         let place = Place {
             version: 1,
@@ -234,7 +240,8 @@ impl RaftNode {
             Applied::Batch(done) if done.last() == Some(&Applied::Admitted(FIRST_NODE)) => {}
             odd => {
                 return Err(NodeError::Raft(format!(
-                    "the first entry gave {odd:?}; empty the data folder and try again"
+                    "unexpected result of the first log entry: {odd:?}; empty the data directory and \
+                     try again"
                 )));
             }
         }
@@ -242,7 +249,7 @@ impl RaftNode {
         Ok(node)
     }
 
-    /// Starts for the first time in a cluster that has admitted this node: the place is kept from here on.
+    /// Starts the node for the first time in a cluster that has admitted it, and stores its enrollment.
     pub(crate) async fn start_new(
         config: Config,
         identity: &mut Identity,
@@ -272,68 +279,70 @@ impl RaftNode {
         &self.inner
     }
 
-    /// Id of this node.
+    /// Returns the ID of this node.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.inner.id
     }
 
-    /// With which timings its Raft runs.
+    /// Returns the timing profile that this node's Raft runs with.
     #[must_use]
     pub fn patience(&self) -> Profile {
         self.inner.patience()
     }
 
-    /// What it was started with.
+    /// Returns the startup configuration.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.inner.config
     }
 
-    /// The replicated state, after each batch of applied entries.
+    /// Subscribes to the replicated state, which is published after each batch of applied entries.
     #[must_use]
     pub fn state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.state.clone()
     }
 
-    /// Raft as seen now.
+    /// Returns this node's current view of Raft.
     #[must_use]
     pub fn raft_view(&self) -> RaftView {
         self.inner.view()
     }
 
-    /// A member of a later generation was met: the cluster went on without this node, which must end.
+    /// Returns the eviction marker if a member of a later generation has been seen. The cluster was then
+    /// recovered without this node, which must stop.
     #[must_use]
     pub fn given_up(&self) -> Option<crate::recovery::GivenUp> {
         self.inner.peers.newer()
     }
 
-    /// Writes a command into the log, through the leader wherever it is, and waits until it is applied there.
+    /// Proposes a command through the leader, on whichever node that is, and waits until the leader has
+    /// applied it.
     ///
     /// # Errors
-    /// [`NodeError::Refused`] when the state refused it; [`NodeError::OutcomeUnknown`] when it may or may not have been
-    /// written; others when it was not.
+    /// [`NodeError::Refused`] if the state machine rejected it, and [`NodeError::OutcomeUnknown`] if it may
+    /// or may not have been written. Any other error means that it was not written.
     pub async fn propose(&self, command: Command) -> Result<Applied, NodeError> {
         self.inner.propose(command).await
     }
 
-    /// Asks another node's handler.
+    /// Calls the handler of a node.
     ///
     /// # Errors
-    /// When there is no answer within 400 ms, or the handler refuses.
+    /// If there is no response within 400 ms, or the handler returns an error.
     pub async fn call(&self, node: u64, kind: &str, body: Vec<u8>) -> Result<Vec<u8>, NodeError> {
         if node == self.inner.id {
             return self.inner.handle(node, kind.to_owned(), body).await.map_err(NodeError::Handler);
         }
         let frame =
-            call_frame(kind, &body).ok_or_else(|| NodeError::Handler("the kind is too long".to_owned()))?;
+            call_frame(kind, &body).ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
         Ok(self.inner.peers.ask(node, Lane::Call, Kind::Call, &frame, CALL).await?)
     }
 
-    /// As [`RaftNode::call`], on a connection of its own and with its own patience: for answers that take long.
+    /// Like [`RaftNode::call`], but on a separate connection and with a custom timeout, for slow responses.
     ///
     /// # Errors
-    /// As [`RaftNode::call`].
+    /// The same as for [`RaftNode::call`].
     pub async fn fetch(
         &self,
         node: u64,
@@ -342,11 +351,11 @@ impl RaftNode {
         patience: Duration,
     ) -> Result<Vec<u8>, NodeError> {
         let frame =
-            call_frame(kind, &body).ok_or_else(|| NodeError::Handler("the kind is too long".to_owned()))?;
+            call_frame(kind, &body).ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
         Ok(self.inner.peers.ask(node, Lane::Bulk, Kind::Call, &frame, patience).await?)
     }
 
-    /// Sets the handler of calls from other nodes (and from this one to itself).
+    /// Sets the handler for calls from other nodes, and from this node to itself.
     pub fn on_call<F, Fut>(&self, handler: F)
     where
         F: Fn(u64, String, Vec<u8>) -> Fut + Send + Sync + 'static,
@@ -356,24 +365,24 @@ impl RaftNode {
         *self.inner.handler.write().unwrap_or_else(PoisonError::into_inner) = Some(handler);
     }
 
-    /// Changes the membership, through the leader.
+    /// Changes the Raft membership through the leader.
     ///
     /// # Errors
-    /// When there is no leader or it refuses.
+    /// If there is no leader, or it rejects the change.
     pub async fn change_members(&self, change: MemberChange) -> Result<(), NodeError> {
         self.inner.change_members(change).await
     }
 
-    /// Gives the leadership to a follower; grants must have stopped before, [`RaftView::transferring`] says so from
-    /// now on.
+    /// Transfers leadership to a follower. The caller must have stopped granting leases;
+    /// [`RaftView::transferring`] is set from now on.
     ///
     /// # Errors
-    /// When this node does not lead, leads for less than ten seconds, or the follower lags.
+    /// If this node is not the leader or was elected less than ten seconds ago, or the follower lags.
     pub async fn transfer_leader(&self, to: u64) -> Result<(), NodeError> {
         self.inner.transfer_leader(to).await
     }
 
-    /// Stops Raft, the port and all connections, and waits for them.
+    /// Stops Raft, the cluster port and all connections, and waits for them to finish.
     pub async fn shutdown(&self) {
         self.token.cancel();
         if let Err(error) = self.inner.raft.shutdown().await {
@@ -384,7 +393,7 @@ impl RaftNode {
     }
 }
 
-/// How openraft is set for a group with these timings.
+/// Returns the openraft configuration for a cluster with these timings.
 #[must_use]
 pub fn raft_config(cluster: &str, timings: &Timings) -> openraft::Config {
     openraft::Config {

@@ -1,17 +1,20 @@
-//! A node goes on alone because the majority is lost for good: its stores on disk, from the old generation to the new one.
+//! Recovery from a permanent loss of quorum: one node continues alone, and its stores on disk move from the
+//! old generation to a new one.
 //!
-//! The order of an operator is one small file, [`Recovery`], renamed into place: from then on there is no way back. The
-//! next start of the node agent carries it out, before anything opens the Raft store, in steps that are safe to repeat:
+//! The operator's request is one small file, [`RecoveryRequest`], which is renamed into place. That is the
+//! point of no return. On its next start, before anything opens the Raft store, the node daemon executes the
+//! request in idempotent steps:
 //!
 //! | on disk | next step |
 //! |---|---|
-//! | the order | `raft.redb.recovered` is made of all that the old store holds, then the old store gets a second name |
-//! | the second name, and the new store | the new store is renamed into the place of the old one |
-//! | the second name, no new store beside | `node.json` says the new generation |
-//! | `node.json` says it | a database from a backup is handed to its supervisor; the order goes |
+//! | the request | build `raft.redb.recovered` from the old store, then hard-link the old store under a backup name |
+//! | the backup link and the new store | rename the new store over the old one |
+//! | the backup link, but no separate new store | write the new generation to `node.json` |
+//! | `node.json` has the new generation | pass a restored database to its supervisor, then delete the request |
 //!
-//! So after a crash at any moment there is the old store or the new one, never half of one; the old store stays as
-//! `raft.redb.before-recovery-N`. A node of before that comes back finds the mark [`GivenUp`] and serves nothing.
+//! A crash at any point therefore leaves either the old store or the new one, never a partial one. The old
+//! store is kept as `raft.redb.before-recovery-N`. A node of the old generation that returns records an
+//! [`Eviction`] and serves nothing.
 
 mod given_up;
 
@@ -29,69 +32,76 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Version of the order's file.
+/// Format version of the request file.
 const FILE: u16 = 1;
-/// Largest file of an order that is read.
+/// Maximum size of the request file, in bytes.
 const LARGEST: u64 = 64 * 1024;
 
-/// In a data folder: a database from a backup, ready to take the place of the node's own.
+/// Path, within the data directory, of a database that was restored from a backup and is ready to replace the
+/// node's own.
 pub const RESTORED: &str = "database/restored";
-/// The same once there is no way back: the database's supervisor puts it in its place.
+/// Path of the restored database after the point of no return. The database supervisor moves it into place
+/// from there.
 pub const RESTORE: &str = "database/restore";
 
-/// The order.
+/// An operator's request to recover the cluster on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     pub version: u16,
-    /// Uuid of the cluster, and the node that goes on: the file means nothing in another data folder.
+    /// UUID of the cluster and ID of the surviving node. They make the file invalid in any other data
+    /// directory.
     pub cluster: String,
     pub node: u64,
-    /// The generation that it makes.
+    /// The generation that the recovery creates.
     pub generation: u64,
-    /// Unix milliseconds, who ordered it, and what is given up: for the audit.
+    /// For the audit record: the time in Unix milliseconds, the requester, and a description of what is
+    /// declared lost.
     pub at_ms: i64,
     pub who: String,
     pub what: String,
-    /// The database comes from a backup.
+    /// Whether the database is restored from a backup.
     #[serde(default)]
     pub restores: bool,
 }
 
-/// What a step did.
+/// The result of one recovery step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The new store lies beside the old one.
+    /// The new store was created next to the old one.
     Made,
-    /// It has its place.
+    /// The new store has replaced the old one.
     Placed,
-    /// The node's file says the new generation.
+    /// `node.json` has the new generation.
     Settled,
-    /// All is done.
+    /// The recovery is complete.
     Done,
 }
 
-/// Why a recovery does not go on. Nothing is lost: the next start tries again.
+/// An error that interrupts a recovery. Nothing is lost: the next start retries.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     #[error(
-        "the recovery cannot go on: {path}: {source}; make room or mend its rights, then start the node agent again"
+        "the recovery cannot continue: {path}: {source}; free disk space or fix the permissions, then \
+         restart the node daemon"
     )]
     File { path: PathBuf, source: io::Error },
     #[error(
-        "{path} is no order for this node: {why}; nothing was changed: move that file away to start as before"
+        "{path} is not a valid recovery request for this node: {why}; nothing was changed: move that \
+         file away to start normally"
     )]
     Odd { path: PathBuf, why: String },
-    #[error("the Raft store {path} does not give a state to go on with: {why}; recover on another survivor")]
+    #[error("the Raft store {path} contains no usable state: {why}; run the recovery on another surviving node")]
     Store { path: PathBuf, why: String },
     #[error(
-        "this node cannot go on alone: {0}; move recovery.json in its data folder away to start as before"
+        "this node cannot continue alone: {0}; move recovery.json out of its data directory to start \
+         normally"
     )]
     State(#[source] Refused),
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
 
-/// Files of a data folder.
+/// Paths of the recovery files in a data directory.
 struct Files {
     order: PathBuf,
     store: PathBuf,
@@ -115,7 +125,7 @@ fn at(path: &Path) -> impl Fn(io::Error) -> RecoveryError {
 }
 
 impl Recovery {
-    /// Of the node in this place, which is to go on in the next generation.
+    /// Creates a request for the enrolled node to continue in the next generation.
     #[must_use]
     pub fn of(place: &Place, at_ms: i64, who: String, what: String) -> Recovery {
         let (cluster, node) = (place.cluster.clone(), place.node);
@@ -123,37 +133,37 @@ impl Recovery {
         Recovery { version: FILE, cluster, node, generation, at_ms, who, what, restores: false }
     }
 
-    /// Writes the order into the data folder; the point of no return.
+    /// Writes the request to the data directory. This is the point of no return.
     ///
     /// # Errors
-    /// When it cannot be written; then nothing was changed.
+    /// If the file cannot be written, in which case nothing was changed.
     pub fn write(&self, folder: &Path) -> Result<(), RecoveryError> {
         let path = Files::of(folder).order;
         let body = serde_json::to_vec_pretty(self).map_err(io::Error::other).map_err(at(&path))?;
         write_whole(&path, &body).map_err(at(&path))
     }
 
-    /// The order in the data folder, if there is one.
+    /// Reads the request from the data directory, if there is one.
     ///
     /// # Errors
-    /// When it cannot be read, or is not for this place.
+    /// If the file cannot be read, or does not match the node's enrollment.
     pub fn read(folder: &Path, place: &Place) -> Result<Option<Recovery>, RecoveryError> {
         let path = Files::of(folder).order;
         let odd = |why: String| RecoveryError::Odd { path: path.clone(), why };
         let body = match std::fs::metadata(&path) {
-            Ok(found) if found.len() > LARGEST => return Err(odd(format!("it has {} bytes", found.len()))),
+            Ok(found) if found.len() > LARGEST => return Err(odd(format!("the file is too large ({} bytes)", found.len()))),
             Ok(_) => std::fs::read(&path).map_err(at(&path))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(at(&path)(error)),
         };
         let order: Recovery = serde_json::from_slice(&body).map_err(|e| odd(e.to_string()))?;
         if order.version != FILE {
-            return Err(odd(format!("it has version {}, this program knows {FILE}", order.version)));
+            return Err(odd(format!("the file has format version {}, but this version of Elpis supports {FILE}", order.version)));
         }
         let follows = order.generation == place.generation || order.generation == place.generation + 1;
         if (&order.cluster, order.node) != (&place.cluster, place.node) || !follows {
             return Err(odd(format!(
-                "it is for node {} and generation {}, this is node {} of generation {}",
+                "it is for node {} and generation {}, but this is node {} in generation {}",
                 order.node, order.generation, place.node, place.generation
             )));
         }
@@ -161,10 +171,10 @@ impl Recovery {
     }
 }
 
-/// Carries an order in the data folder out, as far as it is not done yet; the answer is the order.
+/// Runs the remaining steps of the request in the data directory, and returns that request.
 ///
 /// # Errors
-/// When a step fails; the next start goes on from there.
+/// If a step fails. The next start resumes from that step.
 pub async fn roll_forward(identity: &mut Identity) -> Result<Option<Recovery>, RecoveryError> {
     let Some(place) = &identity.place else { return Ok(None) };
     let order = Recovery::read(identity.folder(), place)?;
@@ -174,10 +184,10 @@ pub async fn roll_forward(identity: &mut Identity) -> Result<Option<Recovery>, R
     Ok(order)
 }
 
-/// Does the next step; `None` = there is nothing to do.
+/// Runs the next step. Returns `None` if there is nothing to do.
 ///
 /// # Errors
-/// When it fails; what was done before stays done.
+/// If the step fails. Earlier steps remain complete.
 pub async fn step(identity: &mut Identity) -> Result<Option<Step>, RecoveryError> {
     let Some(place) = identity.place.clone() else { return Ok(None) };
     let folder = identity.folder().to_owned();
@@ -200,7 +210,7 @@ pub async fn step(identity: &mut Identity) -> Result<Option<Step>, RecoveryError
         (false, _) => {
             make(&files, &order).await?;
             sync(&folder)?;
-            // The second name of the old store says that the new one is whole.
+            // The backup link to the old store marks the new store as complete.
             std::fs::hard_link(&files.store, &kept).map_err(at(&kept))?;
             Step::Made
         }
@@ -228,7 +238,8 @@ fn sync(folder: &Path) -> Result<(), RecoveryError> {
     std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
 }
 
-/// All that a store holds: the state with everything that may have been committed, the last index, the term.
+/// Reads a whole store. Returns the state with every possibly committed entry applied, the last index and the
+/// term.
 async fn read_all(path: &Path) -> Result<(ClusterState, u64, u64), RecoveryError> {
     let failed = |why: String| RecoveryError::Store { path: path.to_owned(), why };
     let io = |error: io::Error| failed(error.to_string());
@@ -247,28 +258,29 @@ async fn read_all(path: &Path) -> Result<(ClusterState, u64, u64), RecoveryError
         if entry.log_id.index != wanted {
             return Err(failed(format!("entry {wanted} is missing")));
         }
-        // Whether the lost majority had agreed on the last of them nobody knows: what it may have promised is kept.
+        // It is unknown whether the lost quorum had committed the last entries, so keep everything that it
+        // may have acknowledged.
         if let EntryPayload::Normal(proposal) = entry.payload
             && let Err(why) = state.apply(wanted, &proposal.0)
         {
-            tracing::debug!(index = wanted, %why, "an entry changes nothing, as everywhere");
+            tracing::debug!(index = wanted, %why, "the entry was rejected, as on every other node");
         }
         last = Some(wanted);
     }
     let purged = store.get_log_state().await.map_err(io)?.last_purged_log_id.map(|id| id.index);
     if purged > last {
-        return Err(failed("its log begins behind its snapshot".to_owned()));
+        return Err(failed("there is a gap between its snapshot and its log".to_owned()));
     }
     let vote = store.read_vote().await.map_err(io)?;
     Ok((state, last.unwrap_or(0), vote.map_or(0, |vote| vote.leader_id.term)))
 }
 
-/// Makes the new store beside the old one.
+/// Builds the new store next to the old one.
 async fn make(files: &Files, order: &Recovery) -> Result<(), RecoveryError> {
     let (old, last, term) = read_all(&files.store).await?;
     let failed = |why: String| RecoveryError::Store { path: files.store.clone(), why };
     if old.uuid != order.cluster || old.generation + 1 != order.generation {
-        return Err(failed(format!("it is of generation {} of cluster {}", old.generation, old.uuid)));
+        return Err(failed(format!("it belongs to generation {} of cluster {}", old.generation, old.uuid)));
     }
     let (index, term) = (last + INDEX_JUMP, term + JUMP);
     let audit = recovery_audit(order.at_ms, order.who.clone(), &order.what);
@@ -284,7 +296,7 @@ async fn make(files: &Files, order: &Recovery) -> Result<(), RecoveryError> {
         last_membership: StoredMembershipOf::<TypeConfig>::new(Some(id), membership),
     };
     let data = serde_json::to_vec(&state).map_err(|e| failed(e.to_string()))?;
-    // One that a crash left half made.
+    // Remove any partial store left by a crash.
     remove(&files.new)?;
     let mut store = LogStore::<TypeConfig>::open(&files.new).await.map_err(at(&files.new))?;
     store.put_snapshot(&meta, data).await.map_err(at(&files.new))?;

@@ -1,5 +1,6 @@
-//! Applies committed entries to the [`ClusterState`] in memory and tells who watches it; snapshots go into the log
-//! store's file. After a restart the state is the last snapshot and the entries committed since.
+//! Applies committed entries to the in-memory [`ClusterState`] and publishes it to subscribers. Snapshots are
+//! stored in the log store's file. After a restart, the state is rebuilt from the last snapshot and the
+//! entries committed since.
 
 use crate::log_store::LogStore;
 use crate::state::ClusterState;
@@ -12,10 +13,10 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Largest snapshot taken or made: no peer can make a node allocate more.
+/// Maximum size of a snapshot, received or built, in bytes. It bounds what a peer can make a node allocate.
 pub const SNAPSHOT_MAX: usize = 16 * 1024 * 1024;
 
-/// The state machine.
+/// The Raft state machine.
 #[derive(Debug)]
 pub struct StateMachine<C: Config = TypeConfig> {
     store: LogStore<C>,
@@ -26,10 +27,10 @@ pub struct StateMachine<C: Config = TypeConfig> {
 }
 
 impl<C: Config> StateMachine<C> {
-    /// Starts from the snapshot in the store.
+    /// Opens the state machine from the snapshot in the store.
     ///
     /// # Errors
-    /// When the snapshot cannot be read.
+    /// If the snapshot cannot be read.
     pub async fn open(store: LogStore<C>) -> io::Result<(Self, watch::Receiver<Arc<ClusterState>>)> {
         let (published, watching) = watch::channel(Arc::new(ClusterState::default()));
         let mut machine = StateMachine {
@@ -70,7 +71,8 @@ impl<C: Config> RaftStateMachine<C> for StateMachine<C> {
     where
         Strm: Stream<Item = Result<EntryResponder<C>, io::Error>> + Unpin + OptionalSend,
     {
-        // Watchers see the state before the proposer hears of it: answers wait until the batch is published.
+        // Responses are deferred until the batch is published, so that subscribers see the new state before
+        // the proposer gets its result.
         let mut answers = Vec::new();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
@@ -115,7 +117,7 @@ impl<C: Config> RaftStateMachine<C> for StateMachine<C> {
     }
 }
 
-/// Makes a snapshot of the state as it was when it was asked for.
+/// Builds a snapshot of the state as it was when the builder was created.
 #[derive(Debug)]
 pub struct Builder<C: Config = TypeConfig> {
     store: LogStore<C>,
@@ -131,7 +133,7 @@ impl<C: Config> RaftSnapshotBuilder<C> for Builder<C> {
         let data = C::blocking(move || serde_json::to_vec(&*state).map_err(io::Error::other)).await?;
         if data.len() > SNAPSHOT_MAX {
             return Err(io::Error::other(format!(
-                "the cluster state has {} bytes, more than {SNAPSHOT_MAX}",
+                "the cluster state is {} bytes, which exceeds the maximum of {SNAPSHOT_MAX}",
                 data.len()
             )));
         }

@@ -1,35 +1,38 @@
-//! TLS 1.3 between nodes: both sides show a self-signed certificate, and what counts is the pin of its key.
+//! TLS 1.3 between nodes. Both sides present a self-signed certificate and are identified by the pin of its
+//! key.
 //!
-//! A client demands one pin. A server takes any key in the handshake, since a node that joins is known to nobody yet;
-//! the network layer closes the connection before it reads a frame unless the key is pinned or the peer asked for one
-//! of the two protocols that prove six words.
+//! A client requires one specific pin. A server accepts any key in the handshake, because a joining node is
+//! not known yet. The network layer then closes the connection before reading a frame, unless the key is
+//! pinned or the peer negotiated one of the two protocols that authenticate by join code.
 
 use crate::identity::Identity;
 use elpis_tls::{Verifier, crypto};
 use rustls::{ClientConfig, Error, ServerConfig};
 use std::sync::Arc;
 
-/// ALPN of members.
+/// ALPN protocol between members.
 pub const ALPN_PEER: &[u8] = b"elpis-peer/1";
-/// ALPN of a node that joins.
+/// ALPN protocol of a joining node.
 pub const ALPN_JOIN: &[u8] = b"elpis-join/1";
-/// ALPN of a member that lets a waiting machine in.
+/// ALPN protocol of a member that invites a waiting machine.
 pub const ALPN_ACCEPT: &[u8] = b"elpis-accept/1";
 
 fn pin(wanted: Option<&str>) -> Arc<Verifier> {
     let wanted = wanted.map(str::to_owned);
     Verifier::by_key(move |pin| match &wanted {
         Some(wanted) if wanted != pin => Err(Error::General(format!(
-            "the peer's key has the pin {pin}, expected {wanted}: this address belongs to another machine now"
+            "the peer's key has pin {pin}, but {wanted} was expected: this address now belongs to \
+             another machine"
         ))),
         _ => Ok(()),
     })
 }
 
-/// Configuration of a connection to the node with this pin; `None` only for a join, which proves itself otherwise.
+/// Returns the client configuration for a connection to the node with this pin. Pass `None` only for a join,
+/// which authenticates by join code instead.
 ///
 /// # Errors
-/// When rustls refuses the key.
+/// If rustls rejects the key.
 pub fn client(identity: &Identity, wanted: Option<&str>, alpn: &[u8]) -> Result<Arc<ClientConfig>, Error> {
     let mut config = ClientConfig::builder_with_provider(crypto())
         .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -41,10 +44,10 @@ pub fn client(identity: &Identity, wanted: Option<&str>, alpn: &[u8]) -> Result<
     Ok(Arc::new(config))
 }
 
-/// Configuration of the cluster port.
+/// Returns the server configuration of the cluster port.
 ///
 /// # Errors
-/// When rustls refuses the key.
+/// If rustls rejects the key.
 pub fn server(identity: &Identity) -> Result<Arc<ServerConfig>, Error> {
     let mut config = ServerConfig::builder_with_provider(crypto())
         .with_protocol_versions(&[&rustls::version::TLS13])?

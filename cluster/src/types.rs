@@ -1,4 +1,4 @@
-//! The types openraft works with here, and small things every part of the glue needs.
+//! The openraft type configuration, and clock and hex helpers used throughout the crate.
 
 use crate::state::{Applied, Command, Refused};
 pub use elpis_cluster_core::timings::Timings;
@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io;
 
-/// What goes into the log: a [`Command`], shown by its `Display` so that no secret reaches a log line.
+/// The payload of a log entry: a [`Command`]. It is formatted with the command's `Display`, so that no secret
+/// reaches a log message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Proposal(pub Command);
@@ -18,12 +19,12 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What applying an entry answers; `None` for entries without a command.
+/// The result of applying an entry, or `None` for an entry without a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Outcome(pub Option<Result<Applied, Refused>>);
 
 openraft::declare_raft_types!(
-    /// Raft as this product uses it.
+    /// The Raft type configuration of Elpis.
     pub TypeConfig:
         D = Proposal,
         R = Outcome,
@@ -31,8 +32,8 @@ openraft::declare_raft_types!(
         Node = openraft::BasicNode,
 );
 
-/// [`TypeConfig`] but for its runtime: log store and state machine run on tokio here and on virtual time in the
-/// simulator.
+/// [`TypeConfig`] with the runtime left open: the log store and the state machine run on tokio in production,
+/// and on virtual time in the simulator.
 pub trait Config:
     openraft::RaftTypeConfig<
         D = Proposal,
@@ -46,7 +47,7 @@ pub trait Config:
         Entry = openraft::Entry<openraft::vote::leader_id_adv::CommittedLeaderId<u64, u64>, Payload>,
     >
 {
-    /// Does blocking work outside the tasks of Raft.
+    /// Runs blocking work outside Raft's tasks.
     fn blocking<T: Send + 'static>(
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<'static, io::Result<T>>;
@@ -63,44 +64,48 @@ impl Config for TypeConfig {
     }
 }
 
-/// Raft id of the node that makes a cluster. A fresh log begins with the membership (0), the first leader's blank
-/// entry (1) and then the entry that admits this node (2), so the rule "id = index of the admitting entry" holds for
-/// it too.
+/// Raft ID of the node that creates a cluster. A new log starts with the membership (0), the first leader's
+/// blank entry (1) and the entry that admits this node (2). So the rule "ID = index of the admitting entry"
+/// holds for this node too.
 pub const FIRST_NODE: u64 = 2;
 
-/// Version of the protocol between nodes; the handshake refuses another one, naming both.
+/// Version of the protocol between nodes. The handshake rejects any other version with an error that names
+/// both.
 pub const PROTOCOL: u16 = 1;
 
-/// Milliseconds of `CLOCK_BOOTTIME`, which goes on in suspend; no decision uses the wall clock.
+/// Returns `CLOCK_BOOTTIME` in milliseconds. It keeps running during a suspend. Decisions use it instead of
+/// the wall clock.
 #[must_use]
 pub fn boot_ms() -> i64 {
     clock_ms(nix::time::ClockId::CLOCK_BOOTTIME)
 }
 
-/// Milliseconds of `CLOCK_MONOTONIC`, which stops in suspend; openraft's instants count with it.
+/// Returns `CLOCK_MONOTONIC` in milliseconds. It stops during a suspend, and openraft's instants are based on
+/// it.
 #[must_use]
 pub fn monotonic_ms() -> i64 {
     clock_ms(nix::time::ClockId::CLOCK_MONOTONIC)
 }
 
-/// Wall clock in Unix milliseconds, for what people read and for the expiry of join codes.
+/// Returns the wall clock in Unix milliseconds. Used for display and for the expiry of join codes.
 #[must_use]
 pub fn unix_ms() -> i64 {
     clock_ms(nix::time::ClockId::CLOCK_REALTIME)
 }
 
 fn clock_ms(clock: nix::time::ClockId) -> i64 {
-    // These three clocks exist on every kernel we start on; 0 makes every lease look over, the safe side.
+    // These three clocks exist on every supported kernel. The fallback of 0 makes every lease appear expired,
+    // which is safe.
     clock.now().map_or(0, |at| at.tv_sec() * 1000 + at.tv_nsec() / 1_000_000)
 }
 
-/// Lower-case hex.
+/// Encodes bytes as lower-case hex.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Bytes of hex digits; `None` when it is anything else.
+/// Decodes hex digits. Returns `None` if the text is not valid hex.
 #[must_use]
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
     if !text.len().is_multiple_of(2) || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {

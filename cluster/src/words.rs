@@ -1,30 +1,31 @@
-//! Join codes as six words that can be read out on the telephone.
+//! Encoding of join codes as six words that can be read out over the phone.
 //!
-//! 2,048 words of two syllables are made from fixed letters, so the list needs no file: word = two syllables, a
-//! syllable = one of 16 consonants and one of 4 vowels (64 syllables; first syllable from the first 32 of them).
-//! Six words carry 66 bits: 60 random ones and 6 check bits, which catch a misheard word before a try is used.
+//! The 2,048 words are generated from fixed letters, so no word list file is needed. A word has two
+//! syllables, and a syllable is one of 16 consonants followed by one of 4 vowels. That gives 64 syllables, of
+//! which the first 32 can start a word. Six words carry 66 bits: 60 random bits and a 6-bit checksum, which
+//! catches a misheard word before an attempt is used.
 
 use aws_lc_rs::digest::{SHA256, digest};
 
 const CONSONANTS: &[u8; 16] = b"bdfghjklmnprstvz";
 const VOWELS: &[u8; 4] = b"aeio";
-/// Words of a code.
+/// Number of words in a code.
 pub const WORDS: usize = 6;
-/// Words of the list.
+/// Number of words in the word list.
 pub const LIST: u16 = 2048;
 
-/// Why a text is no code.
+/// An error in parsing a join code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadCode {
-    #[error("a join code has six words, this one has {0}; type all six words as they were shown")]
+    #[error("a join code has six words, but this one has {0}; enter all six words as shown")]
     Count(usize),
-    #[error("{0:?} is not a word of a join code; compare it with what was shown")]
+    #[error("{0:?} is not a valid word in a join code; compare it with the code that was shown")]
     Word(String),
-    #[error("the words do not fit together; one of them is not what was shown, or two are swapped")]
+    #[error("the join code's checksum does not match; a word is mistyped or two words are swapped")]
     Check,
 }
 
-/// The word with this number (its low 11 bits).
+/// Returns the word for the low 11 bits of `number`.
 #[must_use]
 pub fn word(number: u16) -> String {
     let number = number % LIST;
@@ -51,7 +52,7 @@ fn check(bits: u64) -> u128 {
     u128::from(digest(&SHA256, &bits.to_be_bytes()).as_ref()[0] >> 2)
 }
 
-/// The words of 60 bits.
+/// Encodes 60 bits as a join code.
 #[must_use]
 pub fn encode(bits: u64) -> String {
     let bits = bits & ((1 << 60) - 1);
@@ -63,10 +64,10 @@ pub fn encode(bits: u64) -> String {
     words.join(" ")
 }
 
-/// The bits of a code, typed in any case, with any spacing or dashes.
+/// Decodes a join code. Case, spacing and hyphens are ignored.
 ///
 /// # Errors
-/// When it is no code.
+/// If the number of words is wrong, a word is unknown or the checksum does not match.
 pub fn decode(text: &str) -> Result<u64, BadCode> {
     let words: Vec<String> = text
         .split(|c: char| !c.is_ascii_alphabetic())

@@ -1,5 +1,6 @@
-//! The member's side of letting a waiting machine in: it dials the machine, proves the words of that machine's screen and
-//! hears who it is; when nothing stands against it, the machine is told where to join.
+//! The member's side of adding a waiting machine. The member connects to the machine, proves the code from
+//! the machine's screen and receives its join request. If all checks pass, it sends the machine an address
+//! and a join code.
 
 use super::checks::{Found, reasons};
 use super::code::{Role, Tie, derive, exporter};
@@ -13,14 +14,15 @@ use crate::{tls, words};
 use elpis_tls::spki_pin;
 use std::time::Duration;
 
-/// Time in which the machine finds out whether it may go: it counts its agents.
+/// Timeout for the machine's join request. The machine first counts its agents to check that it may be reset.
 const LOOKS: Duration = Duration::from_secs(25);
 
-/// Lets the machine in that waits at `address` (`host:port`, its cluster port) and shows these words; its name, when it is
-/// on its way. Its join is an ordinary one from then on.
+/// Invites the machine that waits at `address` (its cluster port, as `host:port`) and displays the code
+/// `words`. Returns the machine's name once it has been sent the invitation; a normal join follows.
 ///
 /// # Errors
-/// When the words are not well-formed or wrong, nobody waits there, or something stands against it: then with all reasons.
+/// If the code is malformed or wrong, no machine is waiting at the address, or checks fail. The error then
+/// lists every failed check.
 pub async fn accept(
     node: &RaftNode,
     address: &str,
@@ -35,21 +37,22 @@ pub async fn accept(
     let from = stream.get_ref().0.peer_addr().map_err(|error| JoinError::Talk(error.to_string()))?;
     let connection = stream.get_ref().1;
     if connection.alpn_protocol() != Some(tls::ALPN_ACCEPT) {
-        return Err(JoinError::Talk("it is not the cluster port of a node".to_owned()));
+        return Err(JoinError::Talk("the address is not the cluster port of a node".to_owned()));
     }
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("it showed no key".to_owned()))?;
+    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
     if spki == inner.spki() {
         let why =
-            "that is the address of this node itself; give the one that the other machine's screen shows";
+            "that is the address of this node itself; enter the address shown on the other machine's \
+             screen";
         return Err(JoinError::Refused(vec![why.to_owned()]));
     }
 
     steps.begin(Step::Prove);
     let welcome: Welcome = receive(&mut stream, STEP).await?;
     if !(8..=64).contains(&welcome.cluster.len()) {
-        return Err(JoinError::Talk("it names no cluster".to_owned()));
+        return Err(JoinError::Talk("the peer sent no valid cluster ID".to_owned()));
     }
     let key = derive(bits, &welcome.cluster).await?;
     let mine = Tie { role: Role::Host, exporter: &exporter, spki: inner.spki() };
@@ -63,7 +66,8 @@ pub async fn accept(
     let request: Request = receive(&mut stream, LOOKS).await?;
     let leader = inner.catch_up().await;
     let now_ms = inner.cluster_time_ms().await;
-    // What the join itself would be refused for, before the machine gives anything up. It is reached, as is seen here.
+    // Run the checks of the join now, before the machine discards its state. This connection proves that it
+    // is reachable.
     let code = JoinCode { verifier: Secret::default(), expires_ms: i64::MAX, tries: 1, replaces: None };
     let found = Found { request: &request, spki: &spki, code: &code, now_ms, unreachable: None, leader };
     let reasons = reasons(&inner.snapshot(), &found);
@@ -71,7 +75,7 @@ pub async fn accept(
         audit(
             inner,
             from,
-            format!("node {} not let in: {}", clip(&request.name), reasons.join("; ")),
+            format!("node {} not added: {}", clip(&request.name), reasons.join("; ")),
             now_ms,
         )
         .await;
@@ -85,10 +89,10 @@ pub async fn accept(
     match receive::<_, Going>(&mut stream, STEP).await {
         Ok(Going {}) => {}
         Err(JoinError::Refused(reasons)) => return Err(JoinError::Refused(reasons)),
-        // It ends what it has: the answer may be lost with that.
-        Err(error) => tracing::info!(%from, %error, "the machine that is let in did not say that it goes"),
+        // The machine is resetting itself, so its confirmation may be lost.
+        Err(error) => tracing::info!(%from, %error, "the invited machine did not confirm the invitation"),
     }
     steps.end();
-    audit(inner, from, format!("node {} is let in by its words", request.name), now_ms).await;
+    audit(inner, from, format!("node {} invited with its join code", request.name), now_ms).await;
     Ok(request.name)
 }

@@ -1,30 +1,31 @@
-//! PURE: what stands against admitting a node, all of it at once.
+//! Admission checks for a joining node (pure). All failures are reported together.
 
 use super::wire::Request;
 use crate::state::{ClusterState, JoinCode, MAX_NODES, Node, NodeState, history};
 use crate::types::PROTOCOL;
 
-/// Clocks may differ by so much.
+/// Maximum clock difference between the joining node and the cluster, in milliseconds.
 const SKEW_MS: i64 = 5 * 60 * 1000;
-/// Longest address, name and version of a newcomer.
+/// Maximum lengths of the joining node's address, name and version, in bytes.
 const ADDRESS: usize = 128;
 const NAME: usize = 64;
 const VERSION: usize = 32;
 
-/// What the member found out for the checks.
+/// Input to the admission checks, collected by the member.
 pub(super) struct Found<'a> {
     pub(super) request: &'a Request,
-    /// Pin of the key that the joiner showed in TLS.
+    /// Pin of the key that the joining node presented in TLS.
     pub(super) spki: &'a str,
     pub(super) code: &'a JoinCode,
-    /// Cluster time, Unix milliseconds.
+    /// Cluster time, in Unix milliseconds.
     pub(super) now_ms: i64,
-    /// Why its cluster port could not be reached or did not prove its key.
+    /// The error, if the node's cluster port was unreachable or did not present its key.
     pub(super) unreachable: Option<String>,
     pub(super) leader: bool,
 }
 
-/// The member with this key that only lost our answer: admitted, never up, and asking for the same again.
+/// Finds the member for which this request is a retry after a lost response: it has the same key and address,
+/// and was admitted but has never been up.
 pub(super) fn admitted_before<'a>(
     state: &'a ClusterState,
     request: &Request,
@@ -33,12 +34,12 @@ pub(super) fn admitted_before<'a>(
     state.members().find(|(_, node)| {
         node.spki == spki
             && node.state == NodeState::Joining
-            // Who takes a place bears the name of that place.
+            // The name is not compared, because a replacement takes the name of the node that it replaces.
             && node.address == request.address
     })
 }
 
-/// Everything that is wrong, or nothing.
+/// Returns a message for each failed check. An empty list means that the node can be admitted.
 pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
     let request = found.request;
     let mut reasons = super::wire::plain(request.reasons.clone());
@@ -46,11 +47,12 @@ pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
     if !again {
         if found.code.tries == 0 {
             reasons.push(
-                "the code was used or had five wrong tries; make a new one with `elpis cluster add-node`"
+                "the join code was already used or had five failed attempts; create a new one with \
+                 `elpis cluster add-node`"
                     .to_owned(),
             );
         } else if found.now_ms >= found.code.expires_ms {
-            reasons.push("the code has expired; make a new one with `elpis cluster add-node`".to_owned());
+            reasons.push("the join code has expired; create a new one with `elpis cluster add-node`".to_owned());
         }
         taken(state, found, &mut reasons);
     }
@@ -58,14 +60,16 @@ pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
     if skew.saturating_abs() > SKEW_MS {
         let direction = if skew > 0 { "ahead of" } else { "behind" };
         reasons.push(format!(
-            "the clock of the new node is {} s {direction} the cluster's; set it (at most {} s are taken)",
+            "the new node's clock is {} s {direction} the cluster's; correct it (the maximum \
+             difference is {} s)",
             skew.saturating_abs() / 1000,
             SKEW_MS / 1000
         ));
     }
     if request.protocol != PROTOCOL {
         reasons.push(format!(
-            "the new node speaks protocol {} (version {}), the cluster {PROTOCOL} (version {}); update the older program",
+            "the new node uses protocol {} (version {}), but the cluster uses protocol {PROTOCOL} \
+             (version {}); update the older one",
             request.protocol,
             clip(&request.version, VERSION),
             env!("CARGO_PKG_VERSION")
@@ -73,17 +77,19 @@ pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
     }
     if !request.profiles && state.profile.step > 0 {
         reasons.push(
-            "the program of the new node is too old to know the timings that the cluster agreed on; update it".to_owned(),
+            "the new node's version is too old to support the cluster's timing profile; update it".to_owned(),
         );
     }
     if !request.roles && state.roles.step > 0 {
         reasons.push(
-            "the program of the new node is too old to know the roles that nodes of the cluster have; update it".to_owned(),
+            "the new node's version is too old to support node roles, which this cluster uses; update \
+             it".to_owned(),
         );
     }
     if request.level < history::LEVEL && state.history.is_some() {
         reasons.push(
-            "the program of the new node is too old to know the history database that the nodes run; update it".to_owned(),
+            "the new node's version is too old to support the history database that the nodes run; \
+             update it".to_owned(),
         );
     }
     if let Some(why) = &found.unreachable {
@@ -91,14 +97,15 @@ pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
     }
     if !found.leader {
         reasons.push(
-            "the cluster has no leader now, so it can admit nobody; start the nodes that are down".to_owned(),
+            "the cluster has no master, so it cannot add nodes; start the nodes that are down".to_owned(),
         );
     }
     shape(request, &mut reasons);
     reasons
 }
 
-/// Names, addresses, keys and places that are taken.
+/// Checks for conflicting keys, names and addresses, that the node to be replaced is replaceable, and that
+/// the cluster is not full.
 fn taken(state: &ClusterState, found: &Found<'_>, reasons: &mut Vec<String>) {
     let request = found.request;
     let mine = [&request.address, &request.spool_address, &request.console_address, &request.gate_address];
@@ -106,7 +113,8 @@ fn taken(state: &ClusterState, found: &Found<'_>, reasons: &mut Vec<String>) {
         if node.spki == found.spki || node.uuid == request.uuid {
             let rest = if node.state == NodeState::Removed { ", which was removed" } else { "" };
             reasons.push(format!(
-                "the key of the new node is that of node {id} ({}){rest}; empty its data folder, every node makes its own key",
+                "the new node has the same key as node {id} ({}){rest}; empty the new node's data \
+                 directory so that it generates its own key",
                 node.name
             ));
         }
@@ -118,7 +126,8 @@ fn taken(state: &ClusterState, found: &Found<'_>, reasons: &mut Vec<String>) {
     for (id, node) in state.members().filter(|(id, _)| Some(*id) != place) {
         if node.name == request.name && place.is_none() {
             reasons.push(format!(
-                "the name {} belongs to node {id}; choose another with --name, or remove that node first",
+                "the name {} belongs to node {id}; choose a different name with --name, or remove that \
+                 node first",
                 node.name
             ));
         }
@@ -132,32 +141,33 @@ fn taken(state: &ClusterState, found: &Found<'_>, reasons: &mut Vec<String>) {
         }
     }
     if state.members().count() >= MAX_NODES && place.is_none() {
-        reasons.push(format!("the cluster has {MAX_NODES} nodes, the most it carries; remove one first"));
+        reasons.push(format!("the cluster already has the maximum of {MAX_NODES} nodes; remove one first"));
     }
 }
 
-/// PURE: why a newcomer cannot take the place of this node (any more).
+/// Returns the reason why this node cannot be replaced, if there is one. Pure.
 pub(super) fn against_place(state: &ClusterState, id: u64) -> Option<String> {
     let node = match state.nodes.get(&id) {
         Some(node) if node.state != NodeState::Removed => node,
         _ => {
             return Some(format!(
-                "node {id} is no member any more: its place is taken, or it was removed; let the \
-             new node in with `elpis cluster add-node`"
+                "node {id} is no longer a member: it was replaced or removed; add the new node with \
+                 `elpis cluster add-node`"
             ));
         }
     };
     if node.live() {
         return Some(format!(
-            "{0} lives, so nobody takes its place; to take it out run `elpis node drain {0}` and `elpis node remove {0}`",
+            "{0} is up, so it cannot be replaced; to remove it, run `elpis node drain {0}` and `elpis \
+             node remove {0}`",
             node.name
         ));
     }
     let leads = state.group.as_ref().is_some_and(|group| group.primary == id);
     leads.then(|| {
         format!(
-            "{} is still the database's primary: wait until another one is made, or see `elpis cluster status` for the \
-             way without it",
+            "{} is still the database primary; wait until another node is promoted, or see `elpis \
+             cluster status` for how to continue without it",
             node.name
         )
     })
@@ -168,7 +178,8 @@ fn shape(request: &Request, reasons: &mut Vec<String>) {
     let well = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() || name.len() > NAME || !name.chars().all(well) || name.parse::<u64>().is_ok() {
         reasons.push(format!(
-            "{:?} is no name for a node; take letters, digits, dot, dash and underscore, at most {NAME}, not a number",
+            "{:?} is not a valid node name; use at most {NAME} letters, digits, dots, hyphens and \
+             underscores, and not just a number",
             clip(name, NAME)
         ));
     }
@@ -179,13 +190,13 @@ fn shape(request: &Request, reasons: &mut Vec<String>) {
         let fits = address.len() <= ADDRESS && port(address).is_some_and(|port| port > 0);
         if (needed || !address.is_empty()) && !fits {
             reasons.push(format!(
-                "{:?} is no address; give host:port, at most {ADDRESS} letters",
+                "{:?} is not a valid address; use host:port with at most {ADDRESS} characters",
                 clip(address, ADDRESS)
             ));
         }
     }
     if request.uuid.is_empty() || request.uuid.len() > 64 || request.version.len() > VERSION {
-        reasons.push("the request is damaged; use the same program on both nodes".to_owned());
+        reasons.push("the join request is malformed; run the same version on both nodes".to_owned());
     }
 }
 

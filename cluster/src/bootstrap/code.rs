@@ -1,4 +1,4 @@
-//! Keys made of join words, and proofs of knowing them.
+//! Key derivation from a join code, and the proofs that a peer knows the code.
 
 use super::JoinError;
 use crate::types::{hex, unhex};
@@ -6,51 +6,52 @@ use crate::words;
 use aws_lc_rs::hmac;
 use std::fmt;
 
-/// Memory (KiB) and passes of Argon2id: a fraction of a second on a small machine, and 60 random bits behind it.
+/// Argon2id memory (KiB) and passes. They take a fraction of a second on a small machine, which is enough for
+/// a code of 60 random bits.
 const MEMORY_KIB: u32 = 32 * 1024;
 const PASSES: u32 = 3;
-/// Label of the TLS exporter.
+/// Label for the TLS exporter.
 const LABEL: &[u8] = b"EXPORTER-elpis-join-1";
 
-/// What both sides know: Argon2id of the words, salted with the uuid of the cluster that gave them.
+/// The shared key: Argon2id of the join code, salted with the UUID of the cluster that created the code.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Key([u8; 32]);
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Key(..)")
+        f.write_str("JoinKey(..)")
     }
 }
 
-/// Which side proves. It is part of the proof, so that no side can be shown its own.
+/// The side that sends a proof. The role is part of the proof, which prevents reflection attacks.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {
     Joiner,
     Member,
-    /// The member that lets a waiting machine in.
+    /// The member that invites a waiting machine.
     Host,
-    /// The machine that waits.
+    /// The waiting machine.
     Guest,
 }
 
-/// What ties a proof to one connection and one key.
+/// The values that bind a proof to one role, one connection and one key.
 pub(super) struct Tie<'a> {
     pub(super) role: Role,
-    /// Exporter of this TLS connection: differs when somebody sits between.
+    /// Exporter of this TLS connection. With a man in the middle, the two ends have different values.
     pub(super) exporter: &'a [u8; 32],
-    /// Pin of the key that the proving side showed in TLS.
+    /// Pin of the key that the proving side presented in TLS.
     pub(super) spki: &'a str,
 }
 
-/// Random bits of a new code.
+/// Generates the 60 random bits of a new join code.
 pub(super) fn new_bits() -> Result<u64, JoinError> {
     let mut bytes = [0u8; 8];
     aws_lc_rs::rand::fill(&mut bytes)
-        .map_err(|_| JoinError::Here("the system gives no randomness".to_owned()))?;
+        .map_err(|_| JoinError::Here("the system's random number generator failed".to_owned()))?;
     Ok(u64::from_be_bytes(bytes) >> 4)
 }
 
-/// Derives the key, off the runtime's threads.
+/// Derives the key from a join code, on a blocking thread.
 pub(super) async fn derive(bits: u64, cluster: &str) -> Result<Key, JoinError> {
     let cluster = cluster.to_owned();
     let derived = tokio::task::spawn_blocking(move || {
@@ -60,17 +61,17 @@ pub(super) async fn derive(bits: u64, cluster: &str) -> Result<Key, JoinError> {
         argon.hash_password_into(words::encode(bits).as_bytes(), cluster.as_bytes(), &mut key)?;
         Ok::<_, argon2::Error>(Key(key))
     });
-    let failed = |why: String| JoinError::Here(format!("cannot derive the key of the words: {why}"));
+    let failed = |why: String| JoinError::Here(format!("cannot derive a key from the join code: {why}"));
     derived.await.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))
 }
 
 impl Key {
-    /// As kept in the replicated state.
+    /// Returns the key in the form that is stored in the replicated state.
     pub(super) fn verifier(&self) -> String {
         hex(&self.0)
     }
 
-    /// From the replicated state; `None` when it is damaged.
+    /// Parses a verifier from the replicated state. Returns `None` if it is malformed.
     pub(super) fn read(verifier: &str) -> Option<Key> {
         unhex(verifier).and_then(|bytes| bytes.try_into().ok()).map(Key)
     }
@@ -79,7 +80,7 @@ impl Key {
         hex(hmac::sign(&self.hmac(), &tie.message()).as_ref())
     }
 
-    /// Compares in constant time.
+    /// Verifies a proof in constant time.
     pub(super) fn proven(&self, tie: &Tie<'_>, proof: &str) -> bool {
         unhex(proof).is_some_and(|proof| hmac::verify(&self.hmac(), &tie.message(), &proof).is_ok())
     }
@@ -101,7 +102,7 @@ impl Tie<'_> {
     }
 }
 
-/// The exporter of a connection whose handshake is over.
+/// Returns the exporter value of a connection that has completed its handshake.
 pub(super) fn exporter<D>(connection: &rustls::ConnectionCommon<D>) -> Result<[u8; 32], JoinError> {
     connection.export_keying_material([0u8; 32], LABEL, None).map_err(|e| JoinError::Talk(e.to_string()))
 }

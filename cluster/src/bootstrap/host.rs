@@ -1,4 +1,5 @@
-//! The member's side of a join: proof first, then all checks, then one entry that admits and spends the code.
+//! The member's side of a join: it verifies the proof, runs all checks, and writes one entry that admits the
+//! node and consumes the code.
 
 use super::checks::{Found, admitted_before, reasons};
 use super::code::{Key, Role, Tie, exporter};
@@ -24,19 +25,19 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::server::TlsStream;
 
-/// Most joins at once.
+/// Maximum number of concurrent joins.
 const AT_ONCE: usize = 8;
-/// Time for dialling the newcomer back.
+/// Timeout for connecting back to the joining node.
 const DIAL: Duration = Duration::from_secs(4);
-/// While no code is open, wrong tries are written down at most this often.
+/// Minimum interval between audit records of failed attempts while no code is active, in milliseconds.
 const AUDIT_MS: i64 = 10_000;
 
-/// Who is being served, and the order of tries.
+/// Limits concurrent joins and serializes their attempts.
 #[derive(Debug)]
 pub(crate) struct Door {
     places: Semaphore,
-    /// Tries are judged one after another, so that none is judged while an earlier one is still being counted. Inside:
-    /// when a try without an open code was written down last.
+    /// Serializes attempts, so that none is verified while an earlier one is still being counted. Holds the
+    /// monotonic time of the last audit record of an attempt without an active code.
     tries: Mutex<i64>,
 }
 
@@ -46,23 +47,23 @@ impl Default for Door {
     }
 }
 
-/// Serves one machine that asks to join.
+/// Serves one join connection.
 pub(crate) async fn serve(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, from: SocketAddr) {
     let served = match inner.door.places.try_acquire() {
         Ok(_place) => talk(&inner, &mut stream, from).await,
         Err(_) => {
-            Err(JoinError::Refused(vec!["too many nodes join just now; try again in a minute".to_owned()]))
+            Err(JoinError::Refused(vec!["too many nodes are joining at once; try again in a minute".to_owned()]))
         }
     };
     match &served {
-        Ok(node) => tracing::info!(%from, node, "a node was admitted"),
+        Ok(node) => tracing::info!(%from, node, "admitted a node"),
         Err(JoinError::Refused(reasons)) => {
-            tracing::warn!(%from, ?reasons, "a join was refused");
+            tracing::warn!(%from, ?reasons, "rejected a join");
             if let Err(error) = refuse(&mut stream, reasons).await {
-                tracing::debug!(%from, %error, "the refusal did not arrive");
+                tracing::debug!(%from, %error, "cannot send the rejection");
             }
         }
-        Err(error) => tracing::warn!(%from, %error, "a join ended half-way"),
+        Err(error) => tracing::warn!(%from, %error, "a join was aborted"),
     }
     let _ = tokio::time::timeout(Duration::from_secs(1), stream.shutdown()).await;
 }
@@ -72,12 +73,12 @@ async fn talk(
     stream: &mut TlsStream<TcpStream>,
     from: SocketAddr,
 ) -> Result<u64, JoinError> {
-    // A member that lags must not call a code wrong that the others know.
+    // Catch up first, so that a lagging member does not reject a code that the others know.
     let leader = inner.catch_up().await;
     let connection = stream.get_ref().1;
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("it showed no key".to_owned()))?;
+    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
     send(stream, &Welcome { cluster: inner.snapshot().uuid.clone() }).await?;
     let proof: Proof = receive(stream, STEP).await?;
     let tie = Tie { role: Role::Joiner, exporter: &exporter, spki: &spki };
@@ -103,14 +104,14 @@ async fn talk(
         let place = join.replaces.and_then(|dead| Some((dead, state.nodes.get(&dead)?.name.clone())));
         admit(inner, &code, &request, &spki, from, place).await?;
     } else if open && let Err(error) = inner.propose(Command::BurnJoin { code, whole: true }).await {
-        tracing::warn!(%error, "a code stays open until it expires");
+        tracing::warn!(%error, "cannot revoke the join code; it stays valid until it expires");
     }
     let state = inner.snapshot();
     let (node, uuid) = state
         .members()
         .find(|(_, node)| node.spki == spki)
         .map(|(id, node)| (id, node.uuid.clone()))
-        .ok_or_else(|| JoinError::Refused(vec!["the node was removed again just now".to_owned()]))?;
+        .ok_or_else(|| JoinError::Refused(vec!["the node was removed right after it was admitted".to_owned()]))?;
     let admitted = Admitted {
         node,
         uuid,
@@ -124,13 +125,15 @@ async fn talk(
     Ok(node)
 }
 
-/// What a newcomer runs with. Where nothing was agreed on, as its host does.
+/// Returns the timing profile for a joining node. If the cluster has not agreed on one, it gets this
+/// member's.
 fn newcomers(agreed: &Agreed, host: Profile) -> Kept {
     let patience = if agreed.step == 0 { host } else { agreed.patience };
     Kept { patience, step: agreed.step }
 }
 
-/// Finds the code that was proven, or counts a wrong try against every open one: a guess is aimed at them all.
+/// Finds the join code that the proof matches. If there is none, counts a failed attempt against every active
+/// code, because one guess tests them all.
 async fn judge(
     inner: &Arc<Inner>,
     tie: &Tie<'_>,
@@ -155,9 +158,10 @@ async fn judge(
     if codes.is_empty() {
         if monotonic_ms() - *audited >= AUDIT_MS {
             *audited = monotonic_ms();
-            audit(inner, from, "a join was tried while no code is open".to_owned(), now_ms).await;
+            audit(inner, from, "join attempted while no join code is active".to_owned(), now_ms).await;
         }
-        let why = "no join code with these words is open: it expired, was used, or had five wrong tries; make a new one with `elpis cluster add-node`";
+        let why = "no matching join code is active: it has expired, was already used or had five failed \
+         attempts; create a new one with `elpis cluster add-node`";
         return Err(JoinError::Refused(vec![why.to_owned()]));
     }
     let mut batch: Vec<Command> =
@@ -165,30 +169,31 @@ async fn judge(
     batch.push(Command::Audit {
         at_ms: now_ms,
         who: format!("join from {}", from.ip()),
-        what: format!("wrong words; one of {TRIES} tries used"),
+        what: format!("wrong join code; one of {TRIES} attempts used"),
     });
     let counted = inner.propose(Command::Batch(batch)).await;
     drop(audited);
     let mut why =
-        "the words are wrong; type the six words that `elpis cluster add-node` printed last".to_owned();
+        "the join code is wrong; enter the six words that `elpis cluster add-node` printed most \
+         recently".to_owned();
     match counted {
         Ok(_) => {
             inner.catch_up().await;
             let left = open(&inner.snapshot()).len();
             if left < codes.len() {
-                why.push_str("; that was the fifth wrong try, so the code is burnt: make a new one");
+                why.push_str("; that was the fifth failed attempt, so the code is revoked: create a new one");
             }
         }
-        // Another member counted a try at the same moment, and it was the last one.
+        // Another member counted the last allowed attempt at the same time.
         Err(NodeError::Refused(_)) => {}
-        // Not counted, so not judged either.
-        Err(error) => why = format!("the cluster cannot judge the words now: {error}"),
+        // The attempt was not counted, so its result must not be revealed.
+        Err(error) => why = format!("the cluster cannot verify the join code right now: {error}"),
     }
     Err(JoinError::Refused(vec![why]))
 }
 
-/// Admits the node and spends the code in one entry, so that no code admits two. The node whose place it takes is removed
-/// by the same entry.
+/// Admits the node and consumes the code in one entry, so that no code admits two nodes. The same entry
+/// removes the node that is being replaced, if any.
 async fn admit(
     inner: &Arc<Inner>,
     code: &str,
@@ -201,7 +206,7 @@ async fn admit(
     let mut what = format!("node {} at {} admitted with code {code}", request.name, request.address);
     let mut batch = vec![Command::BurnJoin { code: code.to_owned(), whole: true }];
     if let Some((node, name)) = place {
-        what.push_str(&format!(" in the place of node {node} ({name})"));
+        what.push_str(&format!(", replacing node {node} ({name})"));
         batch.push(Command::Replace { node });
         request.name = name;
     }
@@ -220,7 +225,8 @@ async fn admit(
         Command::Audit { at_ms, who: format!("join from {}", from.ip()), what },
     ]);
     match inner.propose(Command::Batch(batch)).await {
-        // The outcome may be known here in a moment; if it is not, the node asks again with the same words.
+        // An unknown outcome may still show up in the local state shortly. If it does not, the node retries
+        // with the same code.
         Ok(_) | Err(NodeError::OutcomeUnknown(_)) => {}
         Err(NodeError::Refused(why)) => return Err(JoinError::Refused(vec![why.to_string()])),
         Err(error) => return Err(JoinError::Refused(vec![error.to_string()])),
@@ -230,12 +236,12 @@ async fn admit(
     match tokio::time::timeout(STEP / 2, here).await {
         Ok(Ok(_)) => Ok(()),
         _ => Err(JoinError::Refused(vec![
-            "nobody confirms whether the node was admitted; run the same join again".to_owned(),
+            "cannot confirm whether the node was admitted; run the same join again".to_owned(),
         ])),
     }
 }
 
-/// Members for the newcomer's file, the leader first, as many as a frame carries.
+/// Returns the members for the new node's `node.json`, with the leader first, and as many as fit in a frame.
 fn peers(state: &ClusterState, newcomer: u64, leader: Option<u64>) -> BTreeMap<u64, Peer> {
     let mut all: Vec<_> = state.members().filter(|(id, _)| *id != newcomer).collect();
     all.sort_by_key(|(id, node)| (Some(*id) != leader, !node.live(), *id));
@@ -247,7 +253,8 @@ fn peers(state: &ClusterState, newcomer: u64, leader: Option<u64>) -> BTreeMap<u
     fitting.collect()
 }
 
-/// Whether the newcomer's cluster port answers with the newcomer's key; else why not.
+/// Connects to the joining node's cluster port and checks that it presents the node's key. Returns an error
+/// message on failure.
 async fn dial_back(inner: &Inner, address: &str, spki: &str) -> Option<String> {
     let dial = async {
         let config =
@@ -260,21 +267,22 @@ async fn dial_back(inner: &Inner, address: &str, spki: &str) -> Option<String> {
     let why = match tokio::time::timeout(DIAL, dial).await {
         Ok(Ok(())) => return None,
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no answer within {} s", DIAL.as_secs()),
+        Err(_) => format!("no response within {} s", DIAL.as_secs()),
     };
     Some(format!(
-        "node {} cannot reach the cluster port of the new node at {}: {why}; open the port, or give the right address with --advertise",
+        "node {} cannot reach the cluster port of the new node at {}: {why}; open the port, or set the \
+         correct address with --advertise",
         inner.id(),
         clip(address)
     ))
 }
 
-/// Writes it down with who did it.
+/// Writes an audit record that names the peer's IP address as the actor.
 pub(super) async fn audit(inner: &Inner, from: SocketAddr, what: String, at_ms: i64) {
     let what = what.chars().take(1000).collect();
     let line = Command::Audit { at_ms, who: format!("join from {}", from.ip()), what };
     if let Err(error) = inner.propose(line).await {
-        tracing::warn!(%error, "a join could not be written into the audit");
+        tracing::warn!(%error, "cannot write the audit record of a join");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The newcomer's side of a join.
+//! The joining node's side of a join.
 
 use super::code::{Role, Tie, derive, exporter};
 use super::wire::{Admitted, Proof, Request, STEP, Welcome, receive, send};
@@ -18,14 +18,14 @@ use tokio::task::JoinSet;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// Time for the checks and the admission on the other side.
+/// Timeout for the member to run its checks and admit this node.
 const CHECKS: Duration = Duration::from_secs(20);
-/// Time until the leader has brought the state: it lets the last change of the members settle first.
+/// Timeout for receiving the state from the leader, which first lets the previous membership change settle.
 const FOLLOW: Duration = Duration::from_secs(60);
-/// Connections answered at a time while the member dials back.
+/// Maximum number of concurrent connections accepted while the member connects back.
 const DIALS: usize = 16;
 
-/// Measures the steps and tells each begin and end.
+/// Times the steps of a join and reports the start and end of each.
 pub(super) struct Steps<'a, F: Fn(Progress)> {
     tell: &'a F,
     now: Option<(Step, i64)>,
@@ -49,15 +49,16 @@ impl<'a, F: Fn(Progress)> Steps<'a, F> {
     }
 }
 
-/// Joins the cluster of the node at `address` (`host:port`, any member's cluster port) with the words of
-/// [`super::add_node`], and starts this node's Raft. Done when this node has the replicated state and is listed in it.
+/// Joins the cluster of the node at `address` (the cluster port of any member, as `host:port`) with a code
+/// from [`super::add_node`], and starts Raft on this node. Returns once this node has the replicated state
+/// and is listed in it.
 ///
-/// After an error `identity.place` is set only when the node was admitted: then [`RaftNode::start`] goes on where this
-/// ended. Without a place the same words may be tried again.
+/// After an error, `identity.enrollment` is set only if the node was admitted, in which case
+/// [`RaftNode::start`] resumes the join. Otherwise the same code can be tried again.
 ///
 /// # Errors
-/// When the words are not well-formed, nobody answers, the other side cannot prove the words, or it refuses: then with
-/// all reasons.
+/// If the code is malformed, the member is unreachable or cannot prove the code, or it rejects the join. A
+/// rejection lists all reasons.
 pub async fn join(
     config: Config,
     identity: &mut Identity,
@@ -92,7 +93,8 @@ pub async fn join(
     let admitted = match (admitted, listener) {
         (Ok(admitted), Some(listener)) if reasons.is_empty() => (admitted, listener),
         (Err(JoinError::Refused(theirs)), _) => {
-            // They repeat ours unless they refused before they heard them.
+            // The member's reasons include the local ones, unless it rejected the join before it received
+            // them.
             reasons.retain(|reason| !theirs.contains(reason));
             reasons.extend(theirs);
             return Err(JoinError::Refused(reasons));
@@ -108,7 +110,7 @@ pub async fn join(
     steps.begin(Step::Start);
     if !admitted.cluster_key.0.is_empty() {
         let key = ClusterKey::read(&admitted.cluster_key.0);
-        let key = key.ok_or_else(|| JoinError::Talk("it handed over no cluster key".to_owned()))?;
+        let key = key.ok_or_else(|| JoinError::Talk("the peer sent an invalid cluster key".to_owned()))?;
         identity.keep_cluster_key(key).map_err(NodeError::from)?;
     }
     let place = Place {
@@ -131,7 +133,7 @@ pub async fn join(
     Ok(node)
 }
 
-/// Until the state lists this node, and so does the membership, and there is a leader.
+/// Waits until there is a leader and both the state and the Raft membership list this node.
 async fn listed(node: &RaftNode) {
     let id = node.id();
     loop {
@@ -156,16 +158,16 @@ async fn talk<F: Fn(Progress)>(
     let mut stream = connect(identity, address, tls::ALPN_JOIN).await?;
     let connection = stream.get_ref().1;
     if connection.alpn_protocol() != Some(tls::ALPN_JOIN) {
-        return Err(JoinError::Talk("it is not the cluster port of a node".to_owned()));
+        return Err(JoinError::Talk("the address is not the cluster port of a node".to_owned()));
     }
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("it showed no key".to_owned()))?;
+    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
 
     steps.begin(Step::Prove);
     let welcome: Welcome = receive(&mut stream, STEP).await?;
     if !(8..=64).contains(&welcome.cluster.len()) {
-        return Err(JoinError::Talk("it names no cluster".to_owned()));
+        return Err(JoinError::Talk("the peer sent no valid cluster ID".to_owned()));
     }
     let key = derive(bits, &welcome.cluster).await?;
     let mine = Tie { role: Role::Joiner, exporter: &exporter, spki: &identity.spki };
@@ -180,12 +182,12 @@ async fn talk<F: Fn(Progress)>(
     send(&mut stream, &request).await?;
     let admitted: Admitted = receive(&mut stream, CHECKS).await?;
     if admitted.cluster != welcome.cluster {
-        return Err(JoinError::Talk("it names two clusters".to_owned()));
+        return Err(JoinError::Talk("the peer sent two different cluster IDs".to_owned()));
     }
     Ok(admitted)
 }
 
-/// Dials a cluster port for one of the protocols that prove words.
+/// Connects to a cluster port with one of the two protocols that authenticate by join code.
 pub(super) async fn connect(
     identity: &Identity,
     address: &str,
@@ -202,11 +204,12 @@ pub(super) async fn connect(
     match tokio::time::timeout(STEP, dial).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(failed(error.to_string())),
-        Err(_) => Err(failed(format!("no answer within {} s", STEP.as_secs()))),
+        Err(_) => Err(failed(format!("no response within {} s", STEP.as_secs()))),
     }
 }
 
-/// Shows this node's key to whoever dials its cluster port, which is all that the member wants to see.
+/// Completes the TLS handshake for each connection to this node's cluster port. The member connects back only
+/// to see this node's key.
 async fn answer_dials(listener: &TcpListener, acceptor: TlsAcceptor) -> std::convert::Infallible {
     let acceptor = Arc::new(acceptor);
     let mut dials = JoinSet::new();

@@ -1,29 +1,29 @@
-//! Taking shards from a node, and taking a node out.
+//! Draining and removing nodes.
 
 use super::JoinError;
 use crate::raft_node::{MemberChange, RaftNode, RaftView};
 use crate::state::{ClusterState, Command, NodeState};
 use elpis_node_api::Role;
 
-/// The member of this name or id; names win.
+/// Finds a member by name or ID. A matching name takes precedence.
 #[must_use]
 pub fn find(state: &ClusterState, node: &str) -> Option<u64> {
     let by_name = state.members().find(|(_, known)| known.name == node).map(|(id, _)| id);
     by_name.or_else(|| node.parse().ok().filter(|id| state.members().any(|(known, _)| known == *id)))
 }
 
-/// The node gives its shards and jobs away.
+/// Drains the node: its shards and jobs move to other nodes.
 ///
 /// # Errors
-/// When it is no member, or no leader takes it.
+/// If the node is not a member, or no leader accepts the proposal.
 pub async fn drain(node: &RaftNode, target: u64) -> Result<(), JoinError> {
     propose(node, Command::Drain { node: target }).await
 }
 
-/// The node gets shards and jobs again.
+/// Ends a drain, so that the node is assigned shards and jobs again.
 ///
 /// # Errors
-/// When it is no member, or no leader takes it.
+/// If the node is not a member, or no leader accepts the proposal.
 pub async fn undrain(node: &RaftNode, target: u64) -> Result<(), JoinError> {
     propose(node, Command::Undrain { node: target }).await
 }
@@ -38,11 +38,12 @@ async fn propose(node: &RaftNode, command: Command) -> Result<(), JoinError> {
     Ok(())
 }
 
-/// Takes the node out for ever; its id never comes back. May be asked of any member, also of the node itself; may take
-/// up to a minute.
+/// Removes the node permanently; its ID is never reused. Can be called on any member, including that node,
+/// and can take up to a minute.
 ///
 /// # Errors
-/// With all reasons at once when it must not go; others when no leader does it.
+/// [`JoinError::Refused`] with all reasons if the node must not be removed; another error if no leader
+/// performs the change.
 pub async fn remove(node: &RaftNode, target: u64) -> Result<(), JoinError> {
     node.inner().catch_up().await;
     let reasons = against(&node.state().borrow().clone(), &node.raft_view(), target);
@@ -53,31 +54,31 @@ pub async fn remove(node: &RaftNode, target: u64) -> Result<(), JoinError> {
     Ok(())
 }
 
-/// PURE: everything that stands against a newcomer in the place of the node.
+/// Returns all reasons why the node cannot be replaced. Pure.
 #[must_use]
 pub fn against_replacement(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     let mut reasons: Vec<String> = super::checks::against_place(state, target).into_iter().collect();
     if view.leader.is_none() {
-        reasons.push("the cluster has no leader now; start the nodes that are down".to_owned());
+        reasons.push("the cluster has no master; start the nodes that are down".to_owned());
     }
     reasons
 }
 
-/// PURE: everything that stands against taking the node out.
+/// Returns all reasons why the node cannot be removed. Pure.
 fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     let Some(node) = state.nodes.get(&target) else {
-        return vec![format!("node {target} is no member; list the members with `elpis cluster status`")];
+        return vec![format!("node {target} is not a member; list the members with `elpis cluster status`")];
     };
     if node.state == NodeState::Removed {
-        return vec![format!("node {target} ({}) is removed already", node.name)];
+        return vec![format!("node {target} ({}) has already been removed", node.name)];
     }
     let mut reasons = Vec::new();
     if view.leader.is_none() {
-        reasons.push("the cluster has no leader now; start the nodes that are down".to_owned());
+        reasons.push("the cluster has no master; start the nodes that are down".to_owned());
     }
     if state.members().count() == 1 {
         reasons.push(format!(
-            "{} is the only node; to end the cluster, stop it and empty its data folder",
+            "{} is the only node; to delete the cluster, stop the node and empty its data directory",
             node.name
         ));
     }
@@ -85,16 +86,17 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     let others_could = state.members().any(|(id, _)| id != target && state.roles.bare.contains(&id));
     if node.live() && has_copy && others_could && state.other_copies(target) < 2 {
         reasons.push(format!(
-            "without {} fewer than two nodes would have a whole copy of the database; let another one keep a copy with \
-             `elpis cluster roles NODE all` first, and wait until it is a replica",
+            "without {}, fewer than two nodes would have a complete copy of the database; first enable \
+             the database on another node with `elpis cluster roles NODE all`, and wait until it is a \
+             replica",
             node.name
         ));
     }
     let leads_history = state.history.as_ref().is_some_and(|it| !it.rests && it.group.primary == target);
     if node.live() && leads_history {
         reasons.push(format!(
-            "{} leads the history database, which a drain gives to the node with the other copy; wait until `elpis history \
-             status` names that one first",
+            "{} is the primary of the history database; a drain switches over to its replica, so wait \
+             until `elpis history status` shows that node first",
             node.name
         ));
     }
@@ -103,7 +105,8 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
     if state.members().count() > 1 {
         reasons.extend(last.map(|role| {
             format!(
-                "no other node has the role {}; give it to one with `elpis cluster roles` first",
+                "no other node has the role {}; first assign it to another node with `elpis cluster \
+                 roles`",
                 role.as_str()
             )
         }));
@@ -123,17 +126,17 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
             state.jobs.iter().filter(|(_, job)| job.node == target).map(|(name, _)| name.as_str()).collect();
         if !jobs.is_empty() {
             reasons.push(format!(
-                "{} runs {}; wait until the drain has moved it",
+                "{} runs {}; wait until the drain has moved these jobs to other nodes",
                 node.name,
                 jobs.join(", ")
             ));
         }
     }
     if state.moves().any(|step| step.to == target) {
-        reasons.push(format!("shards are moving to {}; wait until they stand still", node.name));
+        reasons.push(format!("shards are moving to {}; wait until the moves have finished", node.name));
     }
     if view.voters.contains(&target) && view.voters.len() > 1 {
-        // A node that joined a moment ago is up before it is called so.
+        // Only `Down` counts as dead: a node that has just joined is running before its state becomes `Up`.
         let dead = |id: &u64| state.nodes.get(id).is_none_or(|node| node.state == NodeState::Down);
         let rest = view.voters.iter().filter(|id| **id != target && !dead(id)).count();
         if rest < view.voters.len() / 2 + 1 {
@@ -144,7 +147,8 @@ fn against(state: &ClusterState, view: &RaftView, target: u64) -> Vec<String> {
                 .filter_map(|id| state.nodes.get(id).map(|node| node.name.as_str()))
                 .collect();
             reasons.push(format!(
-                "without {} the cluster would lose its majority, because {} is down; start it, or remove it first",
+                "without {}, the cluster would lose quorum because {} is down; start or remove that \
+                 node first",
                 node.name,
                 names.join(", ")
             ));
@@ -180,12 +184,12 @@ mod tests {
         assert_eq!(reasons.len(), 3, "{reasons:?}");
         assert!(reasons[0].contains("not drained") && reasons[1].contains("owns 1 shards"));
         assert!(reasons[2].contains("n4 is down"), "{reasons:?}");
-        assert_eq!(against(&state, &view, 4), Vec::<String>::new(), "the one that is down may go");
+        assert_eq!(against(&state, &view, 4), Vec::<String>::new(), "the node that is down can be removed");
         let begin = |primary| Command::History(history::Change::Begin { primary });
         let mut with_history = state.clone();
         with_history.apply(22, &begin(3)).unwrap();
         let reasons = against(&with_history, &view, 3);
-        assert!(reasons.len() == 4 && reasons[0].contains("leads the history database"), "{reasons:?}");
+        assert!(reasons.len() == 4 && reasons[0].contains("is the primary of the history database"), "{reasons:?}");
         assert_eq!(against(&state, &view, 9).len(), 1);
     }
 
@@ -225,14 +229,15 @@ mod tests {
     #[test]
     fn only_a_dead_node_is_replaced() {
         let (mut state, view) = three();
-        assert!(against_replacement(&state, &view, 3)[0].contains("n3 lives"));
+        assert!(against_replacement(&state, &view, 3)[0].contains("n3 is up"));
         let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
         state.apply(21, &over).unwrap();
         assert_eq!(against_replacement(&state, &view, 3), Vec::<String>::new());
         let nobody = RaftView { leader: None, ..view };
         assert_eq!(against_replacement(&state, &nobody, 3).len(), 1);
         assert_eq!(against_replacement(&state, &nobody, 9).len(), 2);
-        // The code is tied to it only while it is dead, and so is the entry that takes it out.
+        // A code can name the node for replacement only while it is down. The same applies to the entry that
+        // removes it.
         let open = Command::OpenJoin { code: "c".into(), verifier: "v".into(), expires_ms: 9, tries: 5 };
         let tie = |code: &str| Command::CodeReplaces { code: code.into(), node: 3 };
         state.apply(22, &open).unwrap();

@@ -1,5 +1,6 @@
-//! The side of a machine that waits to be let in: it has six words of its own, which only its screen shows. Whoever proves
-//! them is told who it is, and may say where it is to join.
+//! The waiting machine's side of an invitation. The machine has its own six-word code, which appears only on
+//! its screen. A member that proves the code receives the machine's join request and may direct it to a
+//! cluster.
 
 use super::code::{Key, Role, Tie, derive, exporter, new_bits};
 use super::host::audit;
@@ -18,22 +19,24 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 
-/// Most members served at once.
+/// Maximum number of members served concurrently.
 const AT_ONCE: usize = 4;
-/// After the last wrong try nobody is let in for so long: who guesses gets few tries, and few audit lines.
+/// Lockout after the last failed attempt, in milliseconds. It limits both the rate of guesses and the number
+/// of audit records.
 const PAUSE_MS: i64 = 60_000;
-/// Time in which the member checks and opens a code.
+/// Timeout for the member to run its checks and create a join code.
 const CHECKS: Duration = Duration::from_secs(20);
 
-/// What a machine does for whoever has proven its words.
+/// The actions of a waiting machine for a member that has proven its code.
 pub trait Guest: Send + Sync {
-    /// All that stands against its going, in words for people.
+    /// Returns a message for each reason why the machine cannot join another cluster.
     fn against(&self) -> BoxFuture<'static, Vec<String>>;
-    /// Has it give up what it has and join there. Done when that is certain, not when it has joined.
+    /// Makes the machine discard its state and join with this invitation. Returns once that is certain to
+    /// happen, not when the join is complete.
     fn go(&self, offer: JoinWords) -> BoxFuture<'static, Result<(), String>>;
 }
 
-/// The words of a machine that waits; none while it does not.
+/// The state of a machine that may be waiting to join. It has a code only while it waits.
 #[derive(Debug)]
 pub(crate) struct Waits {
     places: Semaphore,
@@ -49,11 +52,11 @@ impl Default for Waits {
 #[derive(Debug, Default)]
 struct Words {
     open: Option<Open>,
-    /// No new ones before, by `CLOCK_MONOTONIC`.
+    /// End of the lockout, in milliseconds of `CLOCK_MONOTONIC`. No new code is generated before then.
     pause_until_ms: i64,
 }
 
-/// Words as long as they hold.
+/// A code that is valid until it expires or runs out of attempts.
 struct Open {
     bits: u64,
     key: Key,
@@ -64,18 +67,18 @@ struct Open {
 
 impl std::fmt::Debug for Open {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Open({} tries, until {})", self.tries, self.until_ms)
+        write!(f, "ActiveCode({} attempts, until {})", self.tries, self.until_ms)
     }
 }
 
-/// What a proof came to.
+/// The result of verifying a proof.
 #[derive(Debug, PartialEq, Eq)]
 enum Judged {
-    /// The words were known.
+    /// The proof matches the code.
     Right,
-    /// So many tries are left.
+    /// The proof does not match. Holds the number of attempts left.
     Wrong(u32),
-    /// There are none now.
+    /// No code is active.
     Closed,
 }
 
@@ -84,7 +87,8 @@ impl Words {
         self.open.as_ref().filter(|open| now_ms < open.until_ms)
     }
 
-    /// Counts a wrong try; the last one ends the words.
+    /// Verifies a proof and counts a failure. The last failed attempt revokes the code and starts the
+    /// lockout.
     fn judge(&mut self, now_ms: i64, known: impl FnOnce(&Key) -> bool) -> Judged {
         let Some(open) = self.open.as_mut().filter(|open| now_ms < open.until_ms) else {
             return Judged::Closed;
@@ -107,11 +111,12 @@ impl Waits {
     }
 }
 
-/// This node waits to be let in elsewhere: it has words, new ones when the old ones have expired. Called again and again
-/// while it waits. They are this process's only, and another node's after a start.
+/// Makes this node wait for an invitation from another cluster: generates a code if none is active and the
+/// lockout is over. Call it periodically while the node waits. The code exists only in this process, so a
+/// restart changes it.
 ///
 /// # Errors
-/// When the system gives no randomness or memory.
+/// If the system cannot provide random numbers or memory.
 pub async fn wait(node: &RaftNode, guest: Arc<dyn Guest>) -> Result<(), JoinError> {
     let inner = node.inner();
     {
@@ -128,39 +133,41 @@ pub async fn wait(node: &RaftNode, guest: Arc<dyn Guest>) -> Result<(), JoinErro
     Ok(())
 }
 
-/// It waits no more: its words are gone.
+/// Stops waiting for an invitation and discards the code.
 pub fn stop_waiting(node: &RaftNode) {
     node.inner().waits.words().open = None;
 }
 
-/// The words to show, separated by blanks; `None` = it does not wait. A secret.
+/// Returns the code to display, as words separated by spaces, or `None` if the node is not waiting. The code
+/// is a secret.
 #[must_use]
 pub fn own_words(node: &RaftNode) -> Option<String> {
     node.inner().waits.words().open_at(monotonic_ms()).map(|open| words::encode(open.bits))
 }
 
-/// Serves a member that wants to let this machine in.
+/// Serves a connection from a member that wants to invite this machine.
 pub(crate) async fn serve_host(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, from: SocketAddr) {
     let served = match inner.waits.places.try_acquire() {
         Ok(_place) => talk(&inner, &mut stream, from).await,
-        Err(_) => Err(JoinError::Refused(vec!["too many ask this machine just now; try again".to_owned()])),
+        Err(_) => Err(JoinError::Refused(vec!["the machine is handling too many invitations; try again".to_owned()])),
     };
     match &served {
-        Ok(address) => tracing::info!(%from, address, "this machine was let in"),
+        Ok(address) => tracing::info!(%from, address, "accepted an invitation to join a cluster"),
         Err(JoinError::Refused(reasons)) => {
-            tracing::warn!(%from, ?reasons, "this machine was not let in");
+            tracing::warn!(%from, ?reasons, "rejected an invitation to join a cluster");
             if let Err(error) = refuse(&mut stream, reasons).await {
-                tracing::debug!(%from, %error, "the refusal did not arrive");
+                tracing::debug!(%from, %error, "cannot send the rejection");
             }
         }
-        Err(error) => tracing::warn!(%from, %error, "letting this machine in ended half-way"),
+        Err(error) => tracing::warn!(%from, %error, "an invitation to join a cluster was aborted"),
     }
     let _ = tokio::time::timeout(Duration::from_secs(1), stream.shutdown()).await;
 }
 
 fn closed() -> JoinError {
-    let why = "no machine waits there: it has agents or other nodes, is no appliance, or had five wrong tries a minute ago; \
-               its screen says more, and `elpis cluster add-node` gives words to type there";
+    let why = "no machine is waiting at that address: it has agents or other nodes, is not an appliance, or had \
+     five failed attempts in the last minute; see its screen for details, or run `elpis cluster \
+     add-node` and enter the join code on that machine";
     JoinError::Refused(vec![why.to_owned()])
 }
 
@@ -172,7 +179,7 @@ async fn talk(
     let connection = stream.get_ref().1;
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
-    let spki = spki.ok_or_else(|| JoinError::Talk("it showed no key".to_owned()))?;
+    let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
     if inner.waits.words().open_at(monotonic_ms()).is_none() {
         return Err(closed());
     }
@@ -185,11 +192,11 @@ async fn talk(
         Judged::Closed => return Err(closed()),
         Judged::Wrong(left) => {
             let now_ms = inner.cluster_time_ms().await;
-            audit(inner, from, format!("wrong words for this machine; {left} of {TRIES} tries left"), now_ms)
+            audit(inner, from, format!("wrong join code for this machine; {left} of {TRIES} attempts left"), now_ms)
                 .await;
-            let mut why = "the words are wrong; type the six words that its screen shows now".to_owned();
+            let mut why = "the join code is wrong; enter the six words that the machine's screen shows now".to_owned();
             if left == 0 {
-                why.push_str("; that was the fifth wrong try: it shows new ones in a minute");
+                why.push_str("; that was the fifth failed attempt: the machine will show a new code in a minute");
             }
             return Err(JoinError::Refused(vec![why]));
         }
@@ -204,14 +211,14 @@ async fn talk(
     send(stream, &Request::of(inner.config(), guest.against().await)?).await?;
 
     let offer: Offer = match receive(stream, CHECKS).await {
-        // The member said it to its operator.
+        // The member has already reported the rejection to its operator, so do not send it back.
         Err(JoinError::Refused(reasons)) => return Err(JoinError::Talk(reasons.join("; "))),
         other => other?,
     };
     let address = plain(vec![offer.address]).remove(0);
     words::decode(&offer.words.0)?;
     let offer = JoinWords { address: address.clone(), words: offer.words.0, expires_ms: i64::MAX };
-    // Words are good once, and for one at a time.
+    // Take the code out, so that it is used only once and by one member at a time.
     let taken = inner.waits.words().open.take().ok_or_else(closed)?;
     if let Err(why) = guest.go(offer).await {
         inner.waits.words().open = Some(taken);
@@ -248,8 +255,8 @@ mod tests {
         for left in (0..TRIES).rev() {
             assert_eq!(words.judge(50, |_| false), Judged::Wrong(left));
         }
-        assert_eq!(words.judge(50, |_| true), Judged::Closed, "right, and too late");
+        assert_eq!(words.judge(50, |_| true), Judged::Closed, "the correct code is rejected after the lockout begins");
         assert_eq!(words.pause_until_ms, 50 + PAUSE_MS);
-        assert!(!format!("{:?}", open()).contains("07"), "no secret in a log");
+        assert!(!format!("{:?}", open()).contains("07"), "the debug output must not contain the key");
     }
 }

@@ -1,5 +1,5 @@
-//! What the two sides of a join say to each other: JSON in the frames of the cluster port, each bounded in size and
-//! time.
+//! Messages of the join protocol: JSON in the frames of the cluster port, each with a size limit and a
+//! timeout.
 
 use super::JoinError;
 use crate::identity::{Peer, new_uuid};
@@ -13,26 +13,27 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Time for each step of the talk.
+/// Timeout for each step of the protocol.
 pub(super) const STEP: Duration = Duration::from_secs(10);
-/// Most reasons of a refusal, and the longest one.
+/// Maximum number of reasons in a rejection, and maximum length of each in characters.
 const REASONS: usize = 24;
 const REASON: usize = 600;
 
-/// First word of the member, to somebody unknown.
+/// The member's first message, sent before the peer is authenticated.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Welcome {
-    /// Salt of the key.
+    /// UUID of the cluster, which is the salt for key derivation.
     pub(super) cluster: String,
 }
 
-/// Proof of knowing the words, hex. The joiner proves first: a stranger gets nothing to guess against.
+/// Proof of knowing the join code, in hex. The joining node sends its proof first, so an unauthenticated peer
+/// gets nothing to attack offline.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Proof {
     pub(super) mac: String,
 }
 
-/// What the joiner wants to become.
+/// The joining node's description of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Request {
     pub(super) protocol: u16,
@@ -44,23 +45,24 @@ pub(super) struct Request {
     pub(super) console_address: String,
     #[serde(default)]
     pub(super) gate_address: String,
-    /// Its wall clock, Unix milliseconds.
+    /// The node's wall clock, in Unix milliseconds.
     pub(super) wall_ms: i64,
-    /// What is wrong on its side already: then it only asks for the other reasons.
+    /// Errors that the node has already found locally. If there are any, the request only serves to collect
+    /// the member's reasons too.
     pub(super) reasons: Vec<String>,
-    /// Its program knows timing profiles.
+    /// Whether the node's version supports timing profiles.
     #[serde(default)]
     pub(super) profiles: bool,
-    /// Its program knows roles, as entries of the log.
+    /// Whether the node's version supports role entries in the log.
     #[serde(default)]
     pub(super) roles: bool,
-    /// [`elpis_node_api::LEVEL`] of its program.
+    /// The compatibility level ([`elpis_node_api::LEVEL`]) of the node's version.
     #[serde(default)]
     pub(super) level: u16,
 }
 
 impl Request {
-    /// Of a node with this configuration; `reasons`: what is wrong on its side.
+    /// Creates the request of a node with this configuration. `reasons` are the errors found locally.
     pub(super) fn of(config: &Config, reasons: Vec<String>) -> Result<Request, JoinError> {
         Ok(Request {
             protocol: PROTOCOL,
@@ -80,7 +82,7 @@ impl Request {
     }
 }
 
-/// The place of the joiner.
+/// The response to an admitted node: its identity in the cluster.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Admitted {
     pub(super) node: u64,
@@ -88,24 +90,24 @@ pub(super) struct Admitted {
     pub(super) cluster: String,
     pub(super) generation: u64,
     pub(super) peers: BTreeMap<u64, Peer>,
-    /// The cluster key; empty in a cluster that has none.
+    /// The cluster key, or empty if the cluster has none.
     #[serde(default)]
     pub(super) cluster_key: Secret,
-    /// With which timings it is to run, by a state that has it as a member.
+    /// The timing profile that the node must run with, taken from a state in which it is already a member.
     #[serde(default)]
     pub(super) profile: Option<Kept>,
 }
 
-/// Where a machine that is let in is to go.
+/// The invitation sent to a waiting machine.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Offer {
-    /// Cluster port of a member.
+    /// Address of a member's cluster port.
     pub(super) address: String,
-    /// Of an ordinary join code.
+    /// A normal join code.
     pub(super) words: Secret,
 }
 
-/// It goes there: its own cluster ends now.
+/// The machine's confirmation that it is abandoning its own cluster to join.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Going {}
 
@@ -116,7 +118,7 @@ pub(super) async fn send<S: AsyncWrite + Unpin, T: Serialize>(
     frame(stream, Kind::Answer, what).await
 }
 
-/// Says no, with all reasons.
+/// Sends a rejection with all its reasons.
 pub(super) async fn refuse<S: AsyncWrite + Unpin>(
     stream: &mut S,
     reasons: &[String],
@@ -134,7 +136,7 @@ async fn frame<S: AsyncWrite + Unpin, T: Serialize>(
     sent.map_err(|_| JoinError::Silent)?.map_err(|e| JoinError::Talk(e.to_string()))
 }
 
-/// Reads what is expected, or the refusal that came instead.
+/// Receives the expected message. A rejection is returned as [`JoinError::Refused`].
 pub(super) async fn receive<S: AsyncRead + Unpin, T: DeserializeOwned>(
     stream: &mut S,
     within: Duration,
@@ -145,11 +147,11 @@ pub(super) async fn receive<S: AsyncRead + Unpin, T: DeserializeOwned>(
     match kind {
         Kind::Answer => serde_json::from_slice(&body).map_err(odd),
         Kind::Error => Err(JoinError::Refused(plain(serde_json::from_slice(&body).map_err(odd)?))),
-        _ => Err(JoinError::Talk("a frame of another protocol".to_owned())),
+        _ => Err(JoinError::Talk("received a frame of a different protocol".to_owned())),
     }
 }
 
-/// Text of a peer as it may reach a terminal: bounded, without control characters.
+/// Makes text from a peer safe for a terminal: limits its size and removes control characters.
 pub(super) fn plain(reasons: Vec<String>) -> Vec<String> {
     let clean = |reason: String| reason.chars().filter(|c| !c.is_control()).take(REASON).collect();
     reasons.into_iter().take(REASONS).map(clean).collect()

@@ -1,4 +1,4 @@
-//! Asking other members.
+//! Client for requests to other members.
 
 mod former;
 mod link;
@@ -31,7 +31,7 @@ use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Which of the connections to a member.
+/// Selects one of the separate connections to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
     Log,
@@ -39,7 +39,7 @@ pub enum Lane {
     Vote,
     Snapshot,
     Call,
-    /// What may take long: a part of an image.
+    /// Slow transfers, such as the chunks of an update image.
     Bulk,
 }
 
@@ -50,16 +50,16 @@ type Slot = Arc<tokio::sync::Mutex<Link<Box<TlsStream<TcpStream>>>>>;
 pub struct Peers {
     identity: Identity,
     me: Hello,
-    /// With which timings Raft runs here.
+    /// The timing profile that Raft runs with on this node.
     patience: Profile,
     state: watch::Receiver<Arc<ClusterState>>,
-    /// Bounded: members × lanes.
+    /// Bounded by members × lanes.
     slots: Mutex<HashMap<(u64, Lane), Slot>>,
-    /// Keys and addresses of members that this node's state does not know yet, learned from other members.
+    /// Keys and addresses of members that are not in the local state yet, learned from other members.
     relayed: Mutex<BTreeMap<u64, Peer>>,
-    /// When it asked about a key last.
+    /// Time of the last key lookup.
     asked: Mutex<Option<Instant>>,
-    /// A member that is of a later generation: this node was given up.
+    /// Set once a member of a later generation has been seen, which means that this node was evicted.
     newer: Mutex<Option<GivenUp>>,
 }
 
@@ -103,14 +103,15 @@ impl Peers {
         &self.identity
     }
 
-    /// How this node greets now.
+    /// Returns this node's current hello message.
     pub(crate) fn me(&self) -> Hello {
         let profile = Some(Greeting::new(self.patience, &self.state.borrow().profile));
         Hello { profile, ..self.me.clone() }
     }
 
-    /// The member with this key. What was learned at the join stands in for every node that the state does not know
-    /// yet: a joiner that is still reading old entries must let a leader in that was admitted by a later one.
+    /// Returns the member that has this key. For nodes that are not in the local state yet, it falls back to
+    /// the peers learned at the join: a new node that is still applying old entries must accept a leader that
+    /// was admitted by a later entry.
     pub(crate) fn pinned(&self, spki: &str) -> Option<u64> {
         let state = self.state.borrow();
         if let Some((id, _)) = state.members().find(|(_, node)| node.spki == spki) {
@@ -125,7 +126,8 @@ impl Peers {
         relayed.iter().find(fits).map(|(id, _)| *id)
     }
 
-    /// Pin and address of a member. What was learned at the join stands in while the state does not know it yet.
+    /// Returns the pin and address of a member. Falls back to the peers learned at the join if the member is
+    /// not in the local state yet.
     fn find(&self, node: u64) -> Option<(String, String)> {
         let state = self.state.borrow();
         match state.nodes.get(&node) {
@@ -161,7 +163,7 @@ impl Peers {
             (stream, (Kind::Hello, body)) => {
                 let hello: Hello = serde_json::from_slice(&body).map_err(|e| unreachable(e.to_string()))?;
                 if hello.node != node {
-                    return Err(unreachable(format!("node {} answers there", hello.node)));
+                    return Err(unreachable(format!("node {} responded at this address instead", hello.node)));
                 }
                 if hello.is_later(&me) {
                     let mark = GivenUp::new(hello.cluster.clone(), hello.generation, node);
@@ -178,10 +180,10 @@ impl Peers {
         }
     }
 
-    /// Asks a member and waits at most `ttl` for the answer.
+    /// Sends a request to a member and waits at most `ttl` for the response.
     ///
     /// # Errors
-    /// When there is none, or it is a refusal.
+    /// If there is no response, or the member rejects the request.
     pub(crate) async fn ask(
         self: &Arc<Self>,
         node: u64,
@@ -205,7 +207,8 @@ impl Peers {
         answer(node, kind, body)
     }
 
-    /// Asks once over a connection of its own: for proposals, which must not be sent twice behind the caller's back.
+    /// Sends a request once, over a new connection. Used for proposals, which must not be resent without the
+    /// caller's knowledge.
     pub(crate) async fn ask_once(
         &self,
         node: u64,
@@ -214,11 +217,12 @@ impl Peers {
         ttl: Duration,
     ) -> Result<Vec<u8>, NetError> {
         let asking = async {
-            // Nothing was sent yet: another one may lead before this one continues.
+            // Nothing has been sent yet, so give up early: another node may become leader before this peer
+            // responds.
             let made = tokio::time::timeout(CONNECT, self.connect(node)).await;
             let mut stream = made.unwrap_or_else(|_| {
                 let address = self.find(node).map(|(_, address)| address).unwrap_or_default();
-                Err(NetError::Unreachable { node, address, why: "no greeting in time".to_owned() })
+                Err(NetError::Unreachable { node, address, why: "the handshake timed out".to_owned() })
             })?;
             exchange(&mut stream, kind, body).await.map_err(|e| NetError::Unreachable {
                 node,
@@ -231,8 +235,9 @@ impl Peers {
     }
 }
 
-/// PURE: how much longer than the question's own time its answer is worth waiting for. Beyond, the connection is lost, most
-/// likely; at a pace of tenths of a second that must be seen before an election is due.
+/// Returns how long to keep waiting for a response after its request has timed out. After that the connection
+/// is probably dead. With heartbeats tenths of a second apart, this must be detected before an election is
+/// due. Pure.
 fn late(ttl: Duration) -> Duration {
     (ttl * 8).clamp(Duration::from_millis(500), Duration::from_secs(3))
 }
@@ -244,7 +249,7 @@ fn answer(node: u64, kind: Kind, body: Vec<u8>) -> Result<Vec<u8>, NetError> {
     }
 }
 
-/// Makes openraft's clients.
+/// Factory for openraft's network clients.
 #[derive(Clone, Debug)]
 pub struct Factory(pub(crate) Arc<Peers>);
 
@@ -262,7 +267,7 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     }
 }
 
-/// One of openraft's clients.
+/// An openraft network client for one member.
 #[derive(Debug)]
 pub struct Client {
     peers: Arc<Peers>,
@@ -291,7 +296,7 @@ impl Client {
         option: &RPCOption,
     ) -> Result<A, RPCError<TypeConfig>> {
         let body = serde_json::to_vec(question).map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
-        // The last quarter is left for openraft, as it asks.
+        // The soft TTL leaves the last quarter of the time to openraft, as it requires.
         self.raw(lane, kind, &body, option.soft_ttl())
             .await
             .map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))
@@ -395,13 +400,13 @@ mod tests {
         let (sender, receiver) = watch::channel(Arc::new(state.clone()));
         let peers = Peers::new(identity, receiver, Profile::Lan);
         assert_eq!(peers.pinned("first"), Some(2));
-        assert_eq!(peers.pinned("later"), Some(5), "admitted by an entry that is not applied here yet");
+        assert_eq!(peers.pinned("later"), Some(5), "admitted by an entry that this node has not applied yet");
         assert_eq!(peers.pinned("stranger"), None);
 
         state.apply(5, &admit("later")).unwrap();
         state.apply(6, &Command::Remove { node: 5 }).unwrap();
         sender.send_replace(Arc::new(state));
-        assert_eq!(peers.pinned("later"), None, "a removed node is not let in by an old list");
+        assert_eq!(peers.pinned("later"), None, "the peer list from the join must not readmit a removed node");
         assert_eq!((peers.former("later"), peers.former("first")), (Some(5), None));
         assert_eq!(peers.others(), [2, 5].into());
     }

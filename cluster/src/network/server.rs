@@ -1,4 +1,4 @@
-//! The cluster port.
+//! The server on the cluster port.
 
 use super::{FRAME_MAX, GREETING_MAX, HANDSHAKE, Hello, Kind, read_frame, write_frame};
 use crate::tls;
@@ -14,35 +14,37 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Most connections at a time: 64 nodes × 6 lanes, and some that join.
+/// Maximum number of concurrent connections: 64 nodes × 6 lanes, plus some for joins.
 const CONNECTIONS: usize = 400;
 
-/// What the port does with frames.
+/// Handler for the connections and frames of the cluster port.
 pub trait Service: Send + Sync + 'static {
-    /// The member with this key.
+    /// Returns the member that has this key.
     fn pinned(&self, spki: &str) -> Option<u64>;
-    /// Asks the other members about a key that this node does not know: it may have been admitted while it was away.
+    /// Queries the other members for an unknown key, whose node may have been admitted while this one was
+    /// offline.
     fn learn(self: Arc<Self>, spki: String) -> BoxFuture<'static, Option<u64>>;
-    /// The node with this key that was a member and is none any more.
+    /// Returns the removed node that has this key.
     fn former(&self, spki: &str) -> Option<u64>;
-    /// What a former member hears instead of an answer: the greeting of a later generation, else words.
+    /// Returns the response for a removed node: this node's hello if it is in a later generation, otherwise
+    /// an error message.
     fn turn_away(&self, hello: &[u8], former: u64) -> Result<Vec<u8>, String>;
-    /// `None` when the greeting fits, else why not.
+    /// Validates a member's hello. Returns this node's hello, or the reason for rejecting the member.
     fn greet(&self, hello: &[u8], peer: u64) -> Result<Vec<u8>, String>;
-    /// Answers a frame of a member.
+    /// Handles a request from a member.
     fn answer(
         self: Arc<Self>,
         peer: u64,
         kind: Kind,
         body: Vec<u8>,
     ) -> BoxFuture<'static, Result<Vec<u8>, String>>;
-    /// Serves a node that joins.
+    /// Serves a joining node.
     fn join(self: Arc<Self>, stream: TlsStream<TcpStream>, from: SocketAddr) -> BoxFuture<'static, ()>;
-    /// Serves a member of another cluster that wants to let this machine in.
+    /// Serves a member of another cluster that wants to invite this machine.
     fn accept(self: Arc<Self>, stream: TlsStream<TcpStream>, from: SocketAddr) -> BoxFuture<'static, ()>;
 }
 
-/// Serves the port until cancelled.
+/// Serves the cluster port until `stop` is cancelled.
 pub async fn serve<S: Service>(
     listener: TcpListener,
     config: Arc<rustls::ServerConfig>,
@@ -60,13 +62,13 @@ pub async fn serve<S: Service>(
         let (tcp, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "the cluster port cannot accept; trying again");
+                tracing::warn!(%error, "cannot accept a connection on the cluster port; retrying");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
-            tracing::warn!(%from, "too many connections on the cluster port; this one is closed");
+            tracing::warn!(%from, "too many connections on the cluster port; closing the new one");
             continue;
         };
         let (acceptor, service, stop) = (acceptor.clone(), Arc::clone(&service), stop.clone());
@@ -114,7 +116,8 @@ async fn connection<S: Service>(
         if let Some(former) = service.former(&spki) {
             return turn_away(&mut stream, from, former, &*service).await;
         }
-        let why = "your key is not that of a member; join first, or wait until this node has caught up";
+        let why = "the key does not belong to a member; join the cluster first, or wait until this node has \
+         caught up";
         write_frame(&mut stream, Kind::Error, why.as_bytes()).await?;
         return Ok(());
     };
@@ -122,11 +125,11 @@ async fn connection<S: Service>(
         .await
         .map_err(std::io::Error::other)??;
     let greeted =
-        if kind == Kind::Hello { service.greet(&hello, peer) } else { Err("no greeting".to_owned()) };
+        if kind == Kind::Hello { service.greet(&hello, peer) } else { Err("expected a hello frame".to_owned()) };
     match greeted {
         Ok(mine) => write_frame(&mut stream, Kind::Hello, &mine).await?,
         Err(why) => {
-            tracing::warn!(%from, peer, why, "refused a member");
+            tracing::warn!(%from, peer, why, "rejected a connection from a member");
             return write_frame(&mut stream, Kind::Error, why.as_bytes()).await;
         }
     }
@@ -142,8 +145,8 @@ async fn connection<S: Service>(
     }
 }
 
-/// A former member is heard before it is turned away: one of an earlier generation learns from the answer that it was
-/// given up.
+/// Reads a removed node's hello before rejecting it, so that a node of an earlier generation learns from the
+/// response that it was evicted.
 async fn turn_away<S: Service>(
     stream: &mut TlsStream<TcpStream>,
     from: SocketAddr,
@@ -155,14 +158,14 @@ async fn turn_away<S: Service>(
     let hello = if kind == Kind::Hello { hello } else { Vec::new() };
     match service.turn_away(&hello, former) {
         Ok(mine) => {
-            tracing::warn!(%from, node = former, "refused a node of an earlier generation");
+            tracing::warn!(%from, node = former, "rejected a node of an earlier generation");
             write_frame(stream, Kind::Hello, &mine).await
         }
         Err(why) => write_frame(stream, Kind::Error, why.as_bytes()).await,
     }
 }
 
-/// Reads a greeting.
+/// Parses a hello frame.
 pub(crate) fn parse(hello: &[u8]) -> Result<Hello, String> {
-    serde_json::from_slice(hello).map_err(|e| format!("the greeting is odd: {e}"))
+    serde_json::from_slice(hello).map_err(|e| format!("malformed hello frame: {e}"))
 }

@@ -1,4 +1,5 @@
-//! Small questions between the Raft parts of members, which no handler sees: clocks, keys, how far a node has applied.
+//! Built-in calls between members, which bypass the custom handler: clock readings, key lookups and the
+//! applied index.
 
 use super::{Config, Inner};
 use crate::identity::Identity;
@@ -10,25 +11,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Prefix of the kinds of these calls.
+/// Prefix of the kinds of all built-in calls.
 const PREFIX: &str = "raft/";
 const CLOCK: &str = "raft/clock";
 const APPLIED: &str = "raft/applied";
-/// Asks who holds a key.
+/// The call that looks up the owner of a key.
 pub(crate) const PIN: &str = "raft/pin";
-/// Time for an answer.
+/// Timeout for a built-in call.
 pub(crate) const ASK: Duration = Duration::from_millis(400);
-/// Time to catch up with the leader.
+/// Timeout for catching up with the leader.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
-/// The frame of a call.
+/// Encodes the body of a call frame. Returns `None` if `kind` is too long.
 pub(crate) fn call_frame(kind: &str, body: &[u8]) -> Option<Vec<u8>> {
     let length = u16::try_from(kind.len()).ok()?;
     Some([&length.to_be_bytes()[..], kind.as_bytes(), body].concat())
 }
 
 impl Inner {
-    /// The answer to a question of this file; `None` when it is another's.
+    /// Handles a built-in call. Returns `None` if the call is not a built-in one.
     pub(super) fn own_call(&self, kind: &[u8], body: &[u8]) -> Option<Result<Vec<u8>, String>> {
         let kind = std::str::from_utf8(kind).ok().filter(|kind| kind.starts_with(PREFIX))?;
         let answer = match kind {
@@ -43,7 +44,7 @@ impl Inner {
                 let known = state.nodes.iter().find(|(_, node)| node.spki == spki);
                 serde_json::to_vec(&known.map(|(id, node)| (*id, node.address.clone(), node.state)))
             }
-            _ => return Some(Err(format!("{kind} is not known here; update the older program"))),
+            _ => return Some(Err(format!("unknown call {kind}; update the node with the older version"))),
         };
         Some(answer.map_err(|e| e.to_string()))
     }
@@ -54,7 +55,8 @@ impl Inner {
         serde_json::from_slice(&answer).ok()
     }
 
-    /// What most voters' clocks agree on, Unix milliseconds: the median of those that answer at once.
+    /// Returns the cluster time in Unix milliseconds: the median of the wall clocks of the voters that
+    /// respond promptly.
     pub(crate) async fn cluster_time_ms(&self) -> i64 {
         let voters = self.view().voters;
         let others = voters.iter().filter(|id| **id != self.id);
@@ -67,7 +69,8 @@ impl Inner {
         clocks[(clocks.len() - 1) / 2]
     }
 
-    /// Waits, within bounds, until this node has applied what the leader has; whether there is a leader.
+    /// Waits, with a timeout, until this node has applied everything that the leader has. Returns whether
+    /// there is a leader.
     pub(crate) async fn catch_up(&self) -> bool {
         let until = tokio::time::Instant::now() + CATCH_UP;
         let mut wanted = None;

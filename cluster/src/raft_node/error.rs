@@ -1,29 +1,32 @@
-//! What can go wrong with this node's Raft.
+//! Errors of this node's Raft.
 
 use crate::identity::IdentityError;
 use crate::network::NetError;
 use crate::state::Refused;
 
-/// Why something was not done.
+/// An error in an operation of a Raft node.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     #[error(
-        "this node belongs to no cluster; make one with `elpis cluster init` or join one with `elpis join`"
+        "this node belongs to no cluster; create one with `elpis cluster init` or join one with `elpis \
+         join`"
     )]
     NoCluster,
-    #[error("this node belongs to the cluster {0}; empty its data folder before it makes or joins another")]
+    #[error("this node already belongs to the cluster {0}; empty its data directory before creating or joining \
+     another")]
     HasCluster(String),
     #[error("cannot listen on {address}: {source}; free the port or choose another")]
     Port { address: String, source: std::io::Error },
     #[error("{0}")]
     Refused(#[source] Refused),
-    #[error("no leader took it; the cluster has lost its majority or elects just now: try again")]
+    #[error("no master accepted the request: the cluster has lost quorum or an election is in progress; try \
+     again")]
     NoLeader,
-    #[error("it may or may not have been written: {0}; look at the state before trying again")]
+    #[error("the change may or may not have been written: {0}; check the cluster state before trying again")]
     OutcomeUnknown(String),
     #[error("Raft: {0}")]
     Raft(String),
-    #[error("the node refused the call: {0}")]
+    #[error("the node rejected the call: {0}")]
     Handler(String),
     #[error(transparent)]
     Net(#[from] NetError),
@@ -31,9 +34,9 @@ pub enum NodeError {
     Identity(#[from] IdentityError),
     #[error("TLS: {0}")]
     Tls(#[from] rustls::Error),
-    #[error("key or randomness: {0}")]
+    #[error("key or random number generation failed: {0}")]
     Key(#[from] rcgen::Error),
-    #[error("disk: {0}; a node whose Raft log fails must be removed and joined again")]
+    #[error("disk error: {0}; if the Raft log has failed, remove the node and join it again")]
     Disk(#[from] std::io::Error),
 }
 

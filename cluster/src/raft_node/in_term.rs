@@ -1,4 +1,4 @@
-//! Proposals of a leader that hold only while it leads.
+//! Proposals that are valid only during the proposing leader's term.
 
 use super::propose::PROPOSE;
 use super::{NodeError, RaftNode};
@@ -8,11 +8,13 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::{ProgressResponder, leader_id_adv::LeaderId};
 
 impl RaftNode {
-    /// Writes a command only if this node still leads `term` when it is written: what a leader concluded from what it
-    /// granted and heard must never be forwarded to the next leader, which may have granted meanwhile.
+    /// Writes a command only if this node is still the leader of `term` at the time of the write. A decision
+    /// based on one leader's grants and renewals must never be forwarded to the next leader, which may have
+    /// granted leases since.
     ///
     /// # Errors
-    /// [`NodeError::NoLeader`] when it was not written; [`NodeError::OutcomeUnknown`] when it may have been.
+    /// [`NodeError::NoLeader`] if the command was not written, and [`NodeError::OutcomeUnknown`] if it may
+    /// have been.
     pub async fn propose_in_term(&self, term: u64, command: Command) -> Result<Applied, NodeError> {
         let leader = LeaderId { term, node_id: self.inner.id };
         let (responder, answer) = ProgressResponder::complete_only();
@@ -22,7 +24,7 @@ impl RaftNode {
             answer.await.map_err(|_| NodeError::OutcomeUnknown("Raft stopped".to_owned()))
         };
         let written = tokio::time::timeout(PROPOSE, writing).await.map_err(|_| {
-            NodeError::OutcomeUnknown(format!("no majority confirmed it within {} s", PROPOSE.as_secs()))
+            NodeError::OutcomeUnknown(format!("no quorum confirmed it within {} s", PROPOSE.as_secs()))
         })??;
         match written {
             Ok(written) => match written.data.0 {

@@ -1,6 +1,6 @@
-//! The leader keeps the Raft membership in step with the replicated state: who is admitted becomes a learner, learners
-//! that have caught up become voters where the count stays odd, who is removed goes. So a join or a removal that loses
-//! its leader half-way is finished by the next one.
+//! Reconciles the Raft membership with the replicated state, on the leader. Admitted nodes become learners,
+//! learners that have caught up become voters if the count stays odd, and removed nodes are dropped. A join
+//! or removal that loses its leader partway is therefore completed by the next leader.
 
 use super::members::{Changed, MemberChange};
 use super::{Inner, view};
@@ -13,11 +13,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Pace of looking; a change of the state is looked at at once.
+/// Polling interval. A state change triggers a pass immediately.
 const LOOK: Duration = Duration::from_millis(250);
-/// A voter that is replaced keeps its vote for so long while a newcomer catches up.
+/// How long a replaced voter keeps its vote while a new node catches up, in milliseconds.
 const PLACE_MS: i64 = 30_000;
-/// Pause after a change that failed.
+/// Delay after a failed change.
 const PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) async fn keep(inner: Arc<Inner>, stop: CancellationToken) {
@@ -36,7 +36,7 @@ pub(super) async fn keep(inner: Arc<Inner>, stop: CancellationToken) {
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = inner.change_locked(&change) => if let Err(Changed::Failed(why)) = changed {
-                    tracing::warn!(?change, why, "the membership could not be changed; trying again");
+                    tracing::warn!(?change, why, "cannot change the Raft membership; retrying");
                     pause = PAUSE;
                 },
             }
@@ -50,7 +50,7 @@ pub(super) async fn keep(inner: Arc<Inner>, stop: CancellationToken) {
 }
 
 impl Inner {
-    /// The next change that brings the membership nearer to the state.
+    /// Returns the next change that brings the membership closer to the state.
     fn wanted(&self) -> Option<MemberChange> {
         let view = self.view();
         if !view.is_leader || !view.first_entry_applied || view.transferring {
@@ -60,7 +60,7 @@ impl Inner {
         let present: BTreeSet<u64> = view.voters.iter().chain(&view.learners).copied().collect();
         let gone = |id: &u64| state.nodes.get(id).is_some_and(|node| node.state == NodeState::Removed);
         let absent = state.members().find(|(id, _)| !present.contains(id));
-        // Without it, and before a newcomer can vote in its place, fewer would have to be lost.
+        // Removing a voter before a new node can vote in its place would reduce fault tolerance.
         let waits = |node: &u64| view.voters.contains(node) && (absent.is_some() || self.awaits(&view));
         if let Some(node) = present.iter().find(|id| gone(id) && !waits(id)) {
             return Some(MemberChange::Remove { node: *node });
@@ -71,7 +71,7 @@ impl Inner {
         (self.grown_voters(&view).len() > view.voters.len()).then_some(MemberChange::Grow)
     }
 
-    /// Whether a newcomer is catching up since a moment.
+    /// Returns whether a recently added learner is still catching up.
     fn awaits(&self, view: &view::RaftView) -> bool {
         let state = self.snapshot();
         let comes = |id: &u64| {
@@ -82,7 +82,7 @@ impl Inner {
         recent && view.learners.iter().any(comes)
     }
 
-    /// The voters and as many learners that live and have caught up as keep the number odd.
+    /// Returns the voters plus as many live, caught-up learners as keep their number odd.
     pub(super) fn grown_voters(&self, view: &view::RaftView) -> BTreeSet<u64> {
         let state = self.snapshot();
         let fit = |id: &u64| {

@@ -1,4 +1,4 @@
-//! Membership: learners, voters (never an even number), leaving, giving the leadership away.
+//! Raft membership: learners, voters (always an odd number), removal and leadership transfer.
 
 use super::{Inner, NodeError};
 use crate::network::{Kind, NetError};
@@ -10,25 +10,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Most voters.
+/// Maximum number of voters.
 const VOTERS: usize = 5;
-/// A change waits for a learner to catch up, so it may take long.
+/// Timeout for a membership change. It is long because a change waits for a learner to catch up.
 const CHANGE: Duration = Duration::from_secs(60);
-/// A node that lacks so many entries counts as caught up.
+/// Maximum number of entries that a node may lag by and still count as caught up.
 const LAG: u64 = 32;
-/// A leader does not give its leadership away so soon after its election, and changes of the membership rest as long.
+/// Minimum time from an election to a leadership transfer, and between two membership changes, in
+/// milliseconds.
 const SETTLE_MS: i64 = 10_000;
 
-/// A change of the Raft membership.
+/// A change to the Raft membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// Adds an admitted node as a learner; done when it has caught up.
+    /// Adds an admitted node as a learner. Completes when the node has caught up.
     AddLearner { node: u64, address: String },
-    /// Makes voters of as many members as keep their number odd, at most five.
+    /// Makes as many members voters as possible: an odd number, at most five.
     Balance,
-    /// Takes the node out for ever, also the leader; another one votes in its place where that keeps the number odd.
+    /// Removes the node permanently, even if it is the leader. Another node takes over its vote if that keeps
+    /// the number odd.
     Remove { node: u64 },
-    /// Makes voters of learners that have caught up, where the number stays odd; takes no vote away.
+    /// Promotes learners that have caught up, as long as the number of voters stays odd. Never demotes a
+    /// voter.
     Grow,
 }
 
@@ -79,7 +82,8 @@ impl Inner {
         }
     }
 
-    /// Makes the change on this leader, after the one before; does not wait for a learner to catch up.
+    /// Makes the change on this leader once the previous one has finished. Does not wait for a learner to
+    /// catch up.
     pub(super) async fn change_locked(&self, change: &MemberChange) -> Result<(), Changed> {
         let _one_at_a_time = self.changing.lock().await;
         let view = self.view();
@@ -91,9 +95,10 @@ impl Inner {
         done
     }
 
-    /// While several vote, an election may fall between two changes, and openraft has a fault in resolving the log
-    /// conflict of rapid changes across elections (openraft#1544): so each change rests first. A sole voter is never
-    /// voted down, so a young cluster grows without waiting.
+    /// Waits until the previous membership change has settled. With several voters, an election can occur
+    /// between two changes, and openraft has a bug in resolving the log conflict of rapid changes across
+    /// elections (openraft#1544). A sole voter cannot lose an election, so a new cluster grows without
+    /// waiting.
     async fn settled(&self) {
         if self.view().voters.len() > 1 {
             let rest = SETTLE_MS - (monotonic_ms() - self.changed_at.load(Ordering::SeqCst));
@@ -106,7 +111,7 @@ impl Inner {
     async fn change_alone(&self, change: &MemberChange) -> Result<(), Changed> {
         match change {
             MemberChange::AddLearner { node, address } => {
-                // A node that is a member already is left as it is: another entry would only cost a rest.
+                // Skip an existing member: another entry would only add a settling delay.
                 let view = self.view();
                 if view.voters.contains(node) || view.learners.contains(node) {
                     return Ok(());
@@ -132,7 +137,7 @@ impl Inner {
                     Err(error) => return Err(Changed::Failed(error.to_string())),
                 }
                 if view.voters.contains(node) || view.learners.contains(node) {
-                    // It should hear that it is out before nobody tells it anything any more.
+                    // Give the node a moment to learn of its removal before replication to it stops.
                     let told = async {
                         while !self.caught_up(*node) {
                             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -164,19 +169,19 @@ impl Inner {
                 None => Changed::Failed(error.to_string()),
             }),
             Err(_) => Err(Changed::Failed(format!(
-                "no majority took the change within {} s; start the nodes that are down",
+                "no quorum accepted the change within {} s; start the nodes that are down",
                 CHANGE.as_secs()
             ))),
         }
     }
 
-    /// This node leads and is to go: another one has to lead first, and takes it out then.
+    /// Hands over leadership because this leader is to be removed. The next leader then removes it.
     async fn leave(&self) -> Changed {
         let view = self.view();
         if view.voters == [self.id] {
             let heirs = self.best_voters(Some(self.id));
             if heirs.is_empty() {
-                return Changed::Failed("no other node has caught up, so none can take over".to_owned());
+                return Changed::Failed("no other node has caught up, so none can take over as master".to_owned());
             }
             return match self.set_voters(heirs).await {
                 Ok(()) => Changed::NotLeader(None),
@@ -184,7 +189,7 @@ impl Inner {
             };
         }
         let Some(heir) = view.voters.iter().copied().find(|id| *id != self.id && self.caught_up(*id)) else {
-            return Changed::Failed("no other voter has caught up, so none can lead".to_owned());
+            return Changed::Failed("no other voter has caught up, so none can take over as master".to_owned());
         };
         if let Some(elected) = view.elected_at_boot_ms
             && let Ok(rest @ 1..) = u64::try_from(SETTLE_MS - (boot_ms() - elected))
@@ -205,14 +210,14 @@ impl Inner {
                 return Changed::NotLeader(None);
             }
             if tokio::time::Instant::now() >= until {
-                return Changed::Failed(format!("node {node} does not catch up; is it running?"));
+                return Changed::Failed(format!("node {node} is not catching up; check that it is running"));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Changed::Done
     }
 
-    /// Whether the node is known to have nearly all of the log.
+    /// Returns whether the node is known to have nearly all of the log.
     pub(super) fn caught_up(&self, node: u64) -> bool {
         if node == self.id {
             return true;
@@ -223,8 +228,8 @@ impl Inner {
         matched.is_some_and(|matched| matched + LAG >= metrics.last_log_index.unwrap_or(0))
     }
 
-    /// The voters there should be: the leader, those that vote already, then live learners by age; an odd number. A
-    /// learner that has not caught up would only weaken the majority.
+    /// Returns the desired voters, an odd number: the leader, the current voters, then live learners, oldest
+    /// first. Learners that have not caught up are excluded, because they would only weaken the quorum.
     fn best_voters(&self, without: Option<u64>) -> BTreeSet<u64> {
         let view = self.view();
         let state = self.snapshot();
@@ -240,12 +245,12 @@ impl Inner {
         let view = self.view();
         if !view.is_leader {
             return Err(NodeError::Raft(
-                "this node does not lead, so it has nothing to give away".to_owned(),
+                "this node is not the master, so it cannot transfer that role".to_owned(),
             ));
         }
         if view.elected_at_boot_ms.is_none_or(|at| boot_ms() - at < SETTLE_MS) {
             return Err(NodeError::Raft(
-                "elected less than ten seconds ago; try again in a moment".to_owned(),
+                "the master was elected less than ten seconds ago; try again shortly".to_owned(),
             ));
         }
         let metrics = openraft::async_runtime::WatchReceiver::borrow_watched(&self.raft.metrics()).clone();
@@ -253,10 +258,10 @@ impl Inner {
             metrics.replication.as_ref().and_then(|all| all.get(&to).cloned()).flatten().map(|id| id.index);
         if !view.voters.contains(&to) || matched < metrics.last_log_index {
             return Err(NodeError::Raft(format!(
-                "node {to} is no voter or has not caught up; try again when it has"
+                "node {to} is not a voter or has not caught up; try again when it is ready"
             )));
         }
-        // From here on openraft lets the voters elect another leader while this one could still grant.
+        // From now on, openraft lets the voters elect another leader while this one could still grant leases.
         self.transferring.store(view.term, Ordering::SeqCst);
         self.raft.trigger().transfer_leader(to).await.map_err(NodeError::raft)
     }

@@ -1,4 +1,4 @@
-//! Proposals, written here or carried to the leader.
+//! Proposals, written locally or forwarded to the leader.
 
 use super::{Inner, NodeError};
 use crate::network::{Kind, NetError};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::PoisonError;
 use std::time::Duration;
 
-/// How long a proposal looks for a leader that takes it.
+/// How long a proposal waits for a leader to accept it.
 pub(super) const PROPOSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,9 +31,9 @@ impl Inner {
                 Some(leader) => match self.peers.ask_once(leader, Kind::Propose, &body, PROPOSE).await {
                     Ok(answer) => serde_json::from_slice(&answer)
                         .map_err(|e| NodeError::OutcomeUnknown(e.to_string()))?,
-                    // The connection was never made: nothing was sent.
+                    // The connection was never established, so nothing was sent.
                     Err(error @ (NetError::Unknown(_) | NetError::Refused { .. })) => {
-                        tracing::debug!(%error, "the leader did not take a proposal");
+                        tracing::debug!(%error, "the leader did not accept a proposal");
                         Forwarded::NotLeader(None)
                     }
                     Err(NetError::Unreachable { address, .. }) if !address.is_empty() => {
@@ -53,16 +53,16 @@ impl Inner {
                 return Err(NodeError::NoLeader);
             }
             if hint.is_none() {
-                // Nothing tells when a leader appears on another node; this is the pace of asking again.
+                // There is no notification when another node becomes leader, so poll at this interval.
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
     }
 
     pub(super) async fn propose_here(&self, proposal: Proposal) -> Forwarded {
-        // A leader that has lost its majority would keep the caller until it comes back.
+        // Without a timeout, a leader that has lost quorum would block the caller until quorum returns.
         let Ok(written) = tokio::time::timeout(PROPOSE, self.raft.client_write(proposal)).await else {
-            return Forwarded::Failed(format!("no majority confirmed it within {} s", PROPOSE.as_secs()));
+            return Forwarded::Failed(format!("no quorum confirmed it within {} s", PROPOSE.as_secs()));
         };
         match written {
             Ok(written) => Forwarded::Done(written.data),
@@ -77,7 +77,7 @@ impl Inner {
         let handler = self.handler.read().unwrap_or_else(PoisonError::into_inner).clone();
         match handler {
             Some(handler) => handler(peer, kind, body).await,
-            None => Err("this node does not take calls yet".to_owned()),
+            None => Err("this node is not accepting calls yet".to_owned()),
         }
     }
 }

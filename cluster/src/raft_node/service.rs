@@ -1,4 +1,4 @@
-//! What this node answers other members.
+//! Handling of requests from other members.
 
 use super::Inner;
 use crate::network::{Kind, Service};
@@ -12,7 +12,7 @@ use std::sync::{Arc, PoisonError};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-/// A member that was silent for so long may come back with another boot id.
+/// Time without a frame after which a member may reconnect with a different boot ID, in milliseconds.
 const BOOT_MS: i64 = 3000;
 
 impl Service for Inner {
@@ -33,7 +33,7 @@ impl Service for Inner {
         match crate::network::parse(hello) {
             Ok(hello) if me.is_later(&hello) => serde_json::to_vec(&me).map_err(|e| e.to_string()),
             _ => Err(format!(
-                "node {former} was removed from the cluster; empty its data folder and join it again"
+                "node {former} was removed from the cluster; empty its data directory and join it again"
             )),
         }
     }
@@ -42,7 +42,7 @@ impl Service for Inner {
         let hello = crate::network::parse(hello)?;
         if hello.node != peer {
             return Err(format!(
-                "this key belongs to node {peer}, not {}; do not copy data folders",
+                "this key belongs to node {peer}, not {}; do not copy data directories between nodes",
                 hello.node
             ));
         }
@@ -52,10 +52,11 @@ impl Service for Inner {
         let now = monotonic_ms();
         let mut boots = self.boots.lock().unwrap_or_else(PoisonError::into_inner);
         match boots.get(&peer) {
-            // Two machines with one identity: the one that was there first stays.
+            // Two machines share one identity: the one that connected first wins.
             Some((boot, seen)) if *boot != hello.boot_id && now - seen < BOOT_MS => {
                 return Err(format!(
-                    "node {peer} is alive on another machine; a copied machine must be wiped and joined"
+                    "node {peer} is already running on another machine; wipe the cloned machine and \
+                     join it as a new node"
                 ));
             }
             _ => boots.insert(peer, (hello.boot_id, now)),
@@ -77,13 +78,13 @@ impl Service for Inner {
             match kind {
                 Kind::Append => json(self.raft.append_entries(parse(&body)?).await),
                 Kind::Vote | Kind::PreVote if self.silent() => {
-                    Err("this voter started just now and keeps still for one election time".to_owned())
+                    Err("this voter has just started and does not vote for one election timeout".to_owned())
                 }
                 Kind::Vote => json(self.raft.vote(parse(&body)?).await),
                 Kind::PreVote => json(self.raft.pre_vote(parse(&body)?).await),
                 Kind::Transfer => json(self.raft.handle_transfer_leader(parse(&body)?).await),
                 Kind::Snapshot => {
-                    let (head, data) = split(&body).ok_or("a snapshot frame is too short")?;
+                    let (head, data) = split(&body).ok_or("the snapshot frame is too short")?;
                     let (vote, meta): (VoteOf<TypeConfig>, SnapshotMetaOf<TypeConfig>) = parse(head)?;
                     let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot: data.to_vec() };
                     json(self.raft.install_full_snapshot(vote, snapshot).await)
@@ -97,9 +98,9 @@ impl Service for Inner {
                     serde_json::to_vec(&self.change_here(&change).await).map_err(|e| e.to_string())
                 }
                 Kind::Call => {
-                    let (length, rest) = body.split_at_checked(2).ok_or("a call frame is too short")?;
+                    let (length, rest) = body.split_at_checked(2).ok_or("the call frame is too short")?;
                     let length = usize::from(u16::from_be_bytes([length[0], length[1]]));
-                    let (kind, body) = rest.split_at_checked(length).ok_or("a call frame is too short")?;
+                    let (kind, body) = rest.split_at_checked(length).ok_or("the call frame is too short")?;
                     match self.own_call(kind, body) {
                         Some(answer) => answer,
                         None => {
@@ -107,7 +108,7 @@ impl Service for Inner {
                         }
                     }
                 }
-                Kind::Answer | Kind::Error | Kind::Hello => Err("this is no question".to_owned()),
+                Kind::Answer | Kind::Error | Kind::Hello => Err("the frame is not a request".to_owned()),
             }
         })
     }
@@ -122,14 +123,14 @@ impl Service for Inner {
 }
 
 impl Inner {
-    /// Whether it must answer no vote yet.
+    /// Returns whether this node must still reject vote requests after its start.
     fn silent(&self) -> bool {
         self.quiet.silent(monotonic_ms(), self.sole.load(Ordering::SeqCst))
     }
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|e| format!("the frame cannot be read: {e}"))
+    serde_json::from_slice(body).map_err(|e| format!("malformed frame: {e}"))
 }
 
 fn json<T: Serialize, E: std::fmt::Display>(answer: Result<T, E>) -> Result<Vec<u8>, String> {

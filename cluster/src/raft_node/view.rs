@@ -1,4 +1,4 @@
-//! Raft as seen from this node, and since when.
+//! This node's view of Raft, including the time of its election.
 
 use super::Inner;
 use crate::types::{Config, boot_ms, monotonic_ms};
@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// When a node learned that it leads, and who led before.
+/// The time at which a node learned that it is the leader, and its predecessor.
 #[derive(Clone, Copy, Debug)]
 pub struct Elected {
     pub term: u64,
@@ -18,8 +18,9 @@ pub struct Elected {
     pub predecessor: Option<u64>,
 }
 
-/// What openraft's metrics mean for leases. `transferring` is the term in which this node gives its leadership
-/// away (0 = none); `boot_time_of` turns an age by openraft's clock into a time of `CLOCK_BOOTTIME`.
+/// Converts openraft's metrics into the view that leases need. `transferring` is the term in which this node
+/// is transferring leadership (0 for none). `boot_time_of` converts an age by openraft's clock into a
+/// `CLOCK_BOOTTIME` time.
 pub fn raft_view_of<C: Config>(
     metrics: &RaftMetrics<C>,
     elected: Option<Elected>,
@@ -37,10 +38,11 @@ pub fn raft_view_of<C: Config>(
         is_leader,
         first_entry_applied: is_leader
             && metrics.last_applied.is_some_and(|id| {
-                // A term may have more than one leader: its entries name which.
+                // A term can have more than one leader, so compare the node ID of the entry too.
                 (id.leader_id.term, id.leader_id.node_id) == (term, metrics.id)
             }),
-        // Nobody can elect another leader without a sole voter; openraft tells no new acknowledgements there.
+        // No other leader can be elected without a sole voter, and openraft reports no new acknowledgements
+        // in that case.
         last_quorum_acked_boot_ms: if is_leader && membership.voter_ids().eq([metrics.id]) {
             Some(boot_now_ms)
         } else {
@@ -57,7 +59,7 @@ pub fn raft_view_of<C: Config>(
     }
 }
 
-/// Notes when this node began to lead and who led before.
+/// Records when this node becomes the leader, and which node led before it.
 pub(super) async fn watch_elections(inner: Arc<Inner>, stop: CancellationToken) {
     let mut metrics = inner.raft.server_metrics();
     loop {
@@ -74,7 +76,7 @@ pub(super) async fn watch_elections(inner: Arc<Inner>, stop: CancellationToken) 
                     let elected = Elected { term, at_boot_ms, predecessor };
                     *inner.elected.lock().unwrap_or_else(PoisonError::into_inner) = Some(elected);
                 }
-                Err(error) => tracing::error!(%error, "the Raft log cannot be read"),
+                Err(error) => tracing::error!(%error, "cannot read the Raft log"),
             }
         }
         tokio::select! {
@@ -96,8 +98,8 @@ impl Inner {
         raft_view_of(&metrics, elected, transferring, boot_ms(), |age| self.boot_time_of(age))
     }
 
-    /// `CLOCK_BOOTTIME` of something openraft saw so long ago by `CLOCK_MONOTONIC`; `None` when the machine was
-    /// suspended since, for then nobody can say.
+    /// Returns the `CLOCK_BOOTTIME` time of an event that openraft saw `age` ago by `CLOCK_MONOTONIC`.
+    /// Returns `None` if the machine has been suspended since, because the time is then unknown.
     fn boot_time_of(&self, age: Duration) -> Option<i64> {
         let (boot, monotonic) = (boot_ms(), monotonic_ms());
         let age = i64::try_from(age.as_millis()).ok()?.saturating_add(1);

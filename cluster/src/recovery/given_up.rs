@@ -1,44 +1,45 @@
-//! The mark of a node that the cluster went on without.
+//! The marker of a node that was evicted because the cluster was recovered without it.
 
 use crate::identity::{Place, write_whole};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
 
-/// Version of the mark.
+/// Format version of the marker file.
 const FILE: u16 = 1;
 const NAME: &str = "given-up.json";
 
-/// Another node of the same cluster is of a later generation: this one belongs to it no more. Its data stay as they are.
+/// Records that another node of the same cluster is in a later generation, so this node is no longer a
+/// member. Its data is left untouched.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenUp {
     pub version: u16,
     pub cluster: String,
-    /// The generation of the node that was met, and its id.
+    /// Generation and ID of the node that was seen.
     pub generation: u64,
     pub by: u64,
 }
 
 impl GivenUp {
-    /// A member said so.
+    /// Creates the marker after member `by` reported a later generation.
     #[must_use]
     pub fn new(cluster: String, generation: u64, by: u64) -> GivenUp {
         GivenUp { version: FILE, cluster, generation, by }
     }
 
-    /// Keeps it for the next starts.
+    /// Stores the marker for later starts.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// If the file cannot be written.
     pub fn write(&self, folder: &Path) -> io::Result<()> {
         write_whole(&folder.join(NAME), &serde_json::to_vec_pretty(self).map_err(io::Error::other)?)
     }
 
-    /// The mark in the data folder of the node in this place; one of another cluster or of an earlier generation says
-    /// nothing.
+    /// Reads the marker from the data directory. It is ignored if it is for another cluster, or not for a
+    /// later generation than the node's.
     ///
     /// # Errors
-    /// When it is there and cannot be read: then nobody knows whether this node may serve.
+    /// If the file exists but cannot be read. It is then unknown whether this node may serve.
     pub fn read(folder: &Path, place: &Place) -> io::Result<Option<GivenUp>> {
         let body = match std::fs::read(folder.join(NAME)) {
             Ok(body) => body,
@@ -47,18 +48,19 @@ impl GivenUp {
         };
         let mark: GivenUp = serde_json::from_slice(&body).map_err(io::Error::other)?;
         if mark.version != FILE {
-            let why = format!("{NAME} has version {}, this program knows {FILE}", mark.version);
+            let why = format!("{NAME} has format version {}, but this version of Elpis supports {FILE}", mark.version);
             return Err(io::Error::other(why));
         }
         Ok(Some(mark).filter(|mark| mark.cluster == place.cluster && mark.generation > place.generation))
     }
 
-    /// In words: what happened and what to do.
+    /// Returns the message for the operator: what happened and what to do.
     #[must_use]
     pub fn words(&self, mine: u64) -> String {
         format!(
-            "the cluster went on without this node: it is in generation {} now, this node in generation {mine}; nothing \
-             is served here. Reset it: empty its data folder and join it again (docs/lost-majority.md)",
+            "the cluster was recovered without this node and is now in generation {}; this node is in \
+             generation {mine} and serves nothing. Reset it: empty its data directory and join it again \
+             (docs/lost-majority.md)",
             self.generation
         )
     }
@@ -84,9 +86,9 @@ mod tests {
         let mark = GivenUp::new("c".into(), 2, 4);
         mark.write(folder.path()).unwrap();
         assert_eq!(GivenUp::read(folder.path(), &place("c", 1)).unwrap(), Some(mark.clone()));
-        assert_eq!(GivenUp::read(folder.path(), &place("c", 2)).unwrap(), None, "it joined again");
-        assert_eq!(GivenUp::read(folder.path(), &place("d", 1)).unwrap(), None, "of another cluster");
-        assert!(mark.words(1).contains("empty its data folder"));
+        assert_eq!(GivenUp::read(folder.path(), &place("c", 2)).unwrap(), None, "the node has joined again");
+        assert_eq!(GivenUp::read(folder.path(), &place("d", 1)).unwrap(), None, "the marker is for another cluster");
+        assert!(mark.words(1).contains("empty its data directory"));
         for damaged in ["{", r#"{"version":9,"cluster":"c","generation":2,"by":4}"#] {
             std::fs::write(folder.path().join(NAME), damaged).unwrap();
             assert!(GivenUp::read(folder.path(), &place("c", 1)).is_err(), "{damaged}");

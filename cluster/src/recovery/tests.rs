@@ -1,4 +1,4 @@
-//! The process dies between each step, and in the middle of making the new store.
+//! Recovery tests, with simulated crashes between the steps and while the new store is being built.
 
 use super::*;
 use crate::profile::Profile;
@@ -20,7 +20,7 @@ fn config(folder: &Path) -> Config {
     }
 }
 
-/// A node with some entries in its log, stopped, and an order for it.
+/// Creates a node with some log entries, stops it, and returns a recovery request for it.
 async fn stopped(config: &Config) -> Recovery {
     let mut identity = Identity::open(&config.data_dir).unwrap();
     let node = RaftNode::init_cluster(config.clone(), &mut identity, "c").await.unwrap();
@@ -36,12 +36,12 @@ async fn stopped(config: &Config) -> Recovery {
     Recovery::of(&place, 7, "node 2".into(), "recover".into())
 }
 
-/// Until the last task of a node that was stopped in this process has let its store go.
+/// Waits until the last task of a node that was stopped in this process has released its store.
 async fn released(folder: &Path) {
     LogStore::<TypeConfig>::open(&folder.join("raft.redb")).await.unwrap();
 }
 
-/// The node starts, leads and takes entries; its generation.
+/// Checks that the node starts, becomes the leader and accepts entries. Returns its generation.
 async fn starts(config: &Config) -> u64 {
     let identity = Identity::open(&config.data_dir).unwrap();
     let generation = identity.place.as_ref().unwrap().generation;
@@ -49,7 +49,7 @@ async fn starts(config: &Config) -> u64 {
     let written = tokio::time::timeout(Duration::from_secs(20), node.propose(Command::ConfigChanged)).await;
     written.unwrap().unwrap();
     let state = node.state().borrow().clone();
-    assert_eq!(state.generation, generation, "both files say the same");
+    assert_eq!(state.generation, generation, "node.json and the Raft store must agree on the generation");
     assert_eq!(node.raft_view().voters, [2]);
     if generation == 1 {
         assert_eq!(state.joins.len(), 16);
@@ -73,29 +73,29 @@ async fn killed_after_any_step_it_is_old_or_new_and_never_half() {
         let config = config(folder.path());
         let order = stopped(&config).await;
         let store = std::fs::read(folder.path().join("raft.redb")).unwrap();
-        // Before the order is in its place nothing has happened: not even with what a crash left of it.
+        // Nothing happens until the request is renamed into place, even if a crash left a partial file.
         std::fs::write(folder.path().join("recovery.new"), b"{").unwrap();
         let mut identity = Identity::open(folder.path()).unwrap();
         assert_eq!(roll_forward(&mut identity).await.unwrap(), None);
         order.write(folder.path()).unwrap();
-        // Half of a new store, of a try before.
+        // A partial new store from an earlier attempt.
         std::fs::write(folder.path().join("raft.redb.recovered"), &store[..store.len() / 2]).unwrap();
         for expected in &steps[..killed_after] {
-            // As after a kill: nothing is known but what is on disk.
+            // Reopen the identity as after a kill, when only the state on disk remains.
             let mut identity = Identity::open(folder.path()).unwrap();
             assert_eq!(step(&mut identity).await.unwrap(), Some(*expected));
-            assert!(folder.path().join("raft.redb").is_file(), "there is a store at every moment");
+            assert!(folder.path().join("raft.redb").is_file(), "a store must exist after every step");
         }
         let mut identity = Identity::open(folder.path()).unwrap();
         let carried = roll_forward(&mut identity).await.unwrap();
-        assert_eq!(carried, (killed_after < steps.len()).then(|| order.clone()), "after {killed_after}");
-        assert_eq!(roll_forward(&mut identity).await.unwrap(), None, "once");
+        assert_eq!(carried, (killed_after < steps.len()).then(|| order.clone()), "killed after {killed_after} steps");
+        assert_eq!(roll_forward(&mut identity).await.unwrap(), None, "the request runs only once");
         let kept = folder.path().join("raft.redb.before-recovery-2");
         let (old, last, _) = read_all(&kept).await.unwrap();
         assert!(old.generation == 1 && last < INDEX_JUMP && old.joins.len() == 16, "the old store is kept");
         assert!(!folder.path().join("raft.redb.recovered").exists());
         assert_eq!(starts(&config).await, 2, "killed after {killed_after} steps");
-        assert_eq!(starts(&config).await, 2, "and again");
+        assert_eq!(starts(&config).await, 2, "second start");
     }
 }
 
@@ -157,6 +157,6 @@ async fn a_second_recovery_goes_on_from_the_snapshot_of_the_first() {
     let (first, before, _) = read_all(&folder.path().join("raft.redb.before-recovery-2")).await.unwrap();
     let (second, last, _) = read_all(&folder.path().join("raft.redb.before-recovery-3")).await.unwrap();
     assert_eq!((first.generation, second.generation), (1, 2));
-    // What was written after the first one is there: the snapshot and the log behind it.
+    // Entries written after the first recovery are included: both the snapshot and the log that follows it.
     assert!(last > before + INDEX_JUMP && second.config_revision == first.config_revision + 1);
 }

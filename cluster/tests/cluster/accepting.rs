@@ -1,5 +1,5 @@
-//! A machine that waits is let in by the words of its own screen: real TLS, real Raft, node agents in one process, and real
-//! datagrams on the loopback.
+//! Inviting a waiting machine with the code on its screen. Uses real TLS, real Raft, node daemons in one
+//! process, and real datagrams on loopback.
 
 use crate::agents;
 use agents::{LIMIT, Node};
@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// A machine whose order to join is kept, not carried out.
+/// A mock machine that records the invitation instead of acting on it.
 #[derive(Debug, Default)]
 struct Machine {
     agents: AtomicU64,
@@ -42,21 +42,21 @@ impl Newcomer for Machine {
     }
 }
 
-/// A group of this test's own.
+/// Returns a multicast address with a port that is unique to this test.
 fn group() -> SocketAddrV4 {
     let free = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     SocketAddrV4::new(Ipv4Addr::new(239, 255, 79, 46), free)
 }
 
-/// A cluster of one; with a machine it waits to be let in elsewhere.
+/// Starts a single-node cluster. With `machine`, the node waits for an invitation from another cluster.
 async fn alone(folder: &Path, name: &str, group: SocketAddrV4, machine: Option<Arc<Machine>>) -> Node {
     let newcomer = machine.map(|machine| -> Arc<dyn Newcomer> { machine });
     let config = AgentConfig { beacons: Some(group), newcomer, ..agents::plain(folder, name) };
     let node = Node::start(config);
-    node.until("it answers", |status| status.state == "no-cluster").await;
+    node.until("the node responds", |status| status.state == "no-cluster").await;
     let database = json!({"url": "mysql://localhost/x", "user": "u", "password": "p"});
     node.ask(Method::POST, "/v1/cluster/init", json!({"name": name, "database": database})).await.unwrap();
-    node.until("it leads itself", |status| status.shards.owned == SHARDS).await;
+    node.until("the node is its own master", |status| status.shards.owned == SHARDS).await;
     node
 }
 
@@ -71,29 +71,29 @@ async fn until_words(node: &Node) -> String {
         if let Some(words) = own_words(node).await {
             return words;
         }
-        assert!(began.elapsed() < LIMIT, "a new machine has no words");
+        assert!(began.elapsed() < LIMIT, "the new machine shows no join code");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// Orders it and waits for the end; the error, empty = well.
+/// Starts an invitation and waits for it to finish. Returns the error, which is empty on success.
 async fn accept(member: &Node, address: &str, words: &str) -> String {
     let order = json!({"address": address, "words": words});
     member.ask(Method::POST, "/v1/cluster/accept", order).await.unwrap();
     let over = |status: &elpis_cluster::agent::Status| {
         status.accept.as_ref().is_some_and(|one| one.progress.done || !one.progress.error.is_empty())
     };
-    member.until("it is over", over).await.accept.unwrap().progress.error
+    member.until("the invitation has finished", over).await.accept.unwrap().progress.error
 }
 
-/// A cluster of one, and a machine that waits to be let in.
+/// A single-node cluster and a machine that waits for an invitation.
 struct Two {
     folder: tempfile::TempDir,
     group: SocketAddrV4,
     machine: Arc<Machine>,
     member: Node,
     waits: Node,
-    /// Of the machine that waits.
+    /// Address of the waiting machine.
     address: String,
     words: String,
 }
@@ -117,45 +117,46 @@ fn wrong(words: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_that_waits_is_heard_of_and_let_in_by_its_words() {
     let Two { folder: _folder, machine, member, waits, address, words, .. } = Two::start().await;
-    assert_eq!(own_words(&member).await, None, "it is no appliance");
-    let seen = member.until("it is heard of", |status| !status.waiting.is_empty()).await;
+    assert_eq!(own_words(&member).await, None, "a node that is not an appliance has no code");
+    let seen = member.until("the machine is discovered", |status| !status.waiting.is_empty()).await;
     assert_eq!((seen.waiting[0].name.as_str(), &seen.waiting[0].address), ("wren-1177", &address));
-    assert!(seen.waiting[0].live, "it runs from its medium");
+    assert!(seen.waiting[0].live, "the machine runs from the install media");
     assert!(
         !serde_json::to_string(&waits.status().await).unwrap().contains(&words),
-        "a secret in the status"
+        "the status must not contain the code"
     );
 
-    // Wrong words are counted and written down, and the machine is told nothing.
+    // A wrong code is counted and audited, and the machine receives no invitation.
     let error = accept(&member, &address, &wrong(&words)).await;
-    assert!(error.contains("words are wrong"), "{error}");
+    assert!(error.contains("join code is wrong"), "{error}");
     let not_words = json!({"address": address, "words": "ba ba"});
     let error = member.ask(Method::POST, "/v1/cluster/accept", not_words).await.unwrap_err();
     assert!(error.contains("six words"), "{error}");
     assert!(machine.told.lock().unwrap().is_none());
 
-    // The right ones: it hears an address and ordinary words, with which it joins as any other.
+    // With the correct code, the machine receives an address and a normal join code, and joins like any other
+    // node.
     let order = json!({"address": address, "words": words});
     member.ask(Method::POST, "/v1/cluster/accept", order.clone()).await.unwrap();
     let joins = |status: &elpis_cluster::agent::Status| {
         status.accept.as_ref().is_some_and(|one| one.progress.step == "join")
     };
-    let seen = member.until("it is on its way", joins).await.accept.unwrap();
+    let seen = member.until("the machine is joining", joins).await.accept.unwrap();
     assert_eq!((seen.name.as_str(), seen.progress.steps.len()), ("wren-1177", 4));
     let again = member.ask(Method::POST, "/v1/cluster/accept", order).await.unwrap_err();
     assert!(again.contains("on its way"), "{again}");
     let (host, offered) = machine.told.lock().unwrap().clone().unwrap();
     assert_eq!(host, member.config.raft.advertise);
-    // As its reset would: an empty folder, the same name and address.
+    // Simulate the reset: an empty data directory, with the same name and address.
     let config = waits.end().await;
     std::fs::remove_dir_all(&config.raft.data_dir).unwrap();
     let joins = Node::start(AgentConfig { newcomer: None, ..config });
-    joins.until("it answers", |status| status.state == "no-cluster").await;
+    joins.until("the node responds", |status| status.state == "no-cluster").await;
     joins.ask(Method::POST, "/v1/cluster/join", json!({"address": host, "words": offered})).await.unwrap();
     let done = |status: &elpis_cluster::agent::Status| {
         status.accept.as_ref().is_some_and(|one| one.progress.done) && status.waiting.is_empty()
     };
-    let seen = member.until("it is in", done).await;
+    let seen = member.until("the machine has joined", done).await;
     assert_eq!(seen.nodes.len(), 2);
     joins.end().await;
     member.end().await;
@@ -165,17 +166,17 @@ async fn a_machine_that_waits_is_heard_of_and_let_in_by_its_words() {
 async fn a_machine_in_use_is_not_taken() {
     let Two { folder: _folder, machine, member, waits, address, words, .. } = Two::start().await;
 
-    // Its first agent came a moment ago.
+    // The machine's first agents have just appeared.
     machine.agents.store(3, Ordering::SeqCst);
     let error = accept(&member, &address, &words).await;
-    assert!(error.contains("3 agents of its own") || error.contains("no machine waits there"), "{error}");
+    assert!(error.contains("3 agents of its own") || error.contains("no machine is waiting"), "{error}");
     let began = Instant::now();
     while own_words(&waits).await.is_some() {
-        assert!(began.elapsed() < LIMIT, "it has agents and still waits");
+        assert!(began.elapsed() < LIMIT, "the machine has agents but is still waiting");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let error = accept(&member, &address, &words).await;
-    assert!(error.contains("no machine waits there"), "{error}");
+    assert!(error.contains("no machine is waiting"), "{error}");
     let own = member.config.raft.advertise.clone();
     let error = accept(&member, &own, &words).await;
     assert!(error.contains("this node itself"), "{error}");
@@ -183,7 +184,7 @@ async fn a_machine_in_use_is_not_taken() {
     let error = accept(&member, &free, &words).await;
     assert!(error.contains("cannot reach"), "{error}");
 
-    assert!(machine.told.lock().unwrap().is_none(), "it was told to go");
+    assert!(machine.told.lock().unwrap().is_none(), "the machine must not receive an invitation");
     waits.end().await;
     member.end().await;
 }
@@ -191,15 +192,15 @@ async fn a_machine_in_use_is_not_taken() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_guesses_end_the_words() {
     let Two { folder: _folder, machine, member, waits, address, words, .. } = Two::start().await;
-    // Five wrong tries, then the right words are too late.
+    // After five failed attempts, even the correct code is rejected.
     for left in (0..5).rev() {
         let error = accept(&member, &address, &wrong(&words)).await;
-        assert_eq!(error.contains("fifth wrong try"), left == 0, "{error}");
+        assert_eq!(error.contains("fifth failed attempt"), left == 0, "{error}");
     }
     let error = accept(&member, &address, &words).await;
-    assert!(error.contains("five wrong tries"), "{error}");
-    assert_eq!(own_words(&waits).await, None, "new ones come a minute later");
-    assert!(machine.told.lock().unwrap().is_none(), "it was told to go");
+    assert!(error.contains("five failed attempts"), "{error}");
+    assert_eq!(own_words(&waits).await, None, "a new code appears only after a minute");
+    assert!(machine.told.lock().unwrap().is_none(), "the machine must not receive an invitation");
     waits.end().await;
     member.end().await;
 }
@@ -208,7 +209,8 @@ async fn five_guesses_end_the_words() {
 async fn who_sits_between_lets_nobody_in_and_noise_does_no_harm() {
     let Two { folder, group, machine, member, waits, address, words } = Two::start().await;
 
-    // Every frame is passed on, over two connections: a proof of one is none of the other.
+    // A relay forwards every frame between two connections. A proof for one connection is invalid on the
+    // other.
     let between = Identity::open(&folder.path().join("between")).unwrap();
     let relay = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let relay_address = relay.local_addr().unwrap().to_string();
@@ -223,12 +225,12 @@ async fn who_sits_between_lets_nobody_in_and_noise_does_no_harm() {
         let _ = tokio::io::copy_bidirectional(&mut left, &mut right).await;
     });
     let error = accept(&member, &relay_address, &words).await;
-    assert!(error.contains("words are wrong"), "{error}");
+    assert!(error.contains("join code is wrong"), "{error}");
     relaying.await.unwrap();
     assert!(machine.told.lock().unwrap().is_none());
 
-    // Datagrams of anybody: the list stays small, and the machine that waits stays in it.
-    member.until("it is heard of", |status| !status.waiting.is_empty()).await;
+    // Under a flood of datagrams, the list stays bounded and keeps the waiting machine.
+    member.until("the machine is discovered", |status| !status.waiting.is_empty()).await;
     let flood = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     socket2::SockRef::from(&flood).set_multicast_if_v4(&Ipv4Addr::LOCALHOST).unwrap();
     for port in 1..200 {
@@ -238,7 +240,7 @@ async fn who_sits_between_lets_nobody_in_and_noise_does_no_harm() {
             flood.send_to(body.as_bytes(), SocketAddr::from(group)).unwrap();
         }
     }
-    let full = member.until("some of it is heard", |status| status.waiting.len() > 1).await;
+    let full = member.until("some of the flood is listed", |status| status.waiting.len() > 1).await;
     assert!(full.waiting.len() <= 16 && full.waiting.iter().any(|one| one.address == address), "{full:?}");
     waits.end().await;
     member.end().await;

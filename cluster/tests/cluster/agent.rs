@@ -1,5 +1,5 @@
-//! Node agents with real sockets and processes: one that makes a cluster, serves a server and kills a silent one; three
-//! of which one dies.
+//! Node daemons with real sockets and processes: one that creates a cluster, serves a service and kills an
+//! unresponsive one, and three of which one dies.
 
 use crate::agents;
 use agents::{LIMIT, Node, three};
@@ -32,7 +32,7 @@ impl Drop for Sleeper {
 async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::new(folder.path(), "n1", &[Role::NetworkServer, Role::Console]);
-    node.until("it answers without a cluster", |status| status.state == "no-cluster").await;
+    node.until("the node responds without a cluster", |status| status.state == "no-cluster").await;
     let hello = Hello { version: VERSION, role: Role::Console, pid: std::process::id(), incarnation: None };
     let early = node.ask(Method::POST, "/v1/hello", json!(hello)).await.unwrap_err();
     assert!(early.contains("503"), "{early}");
@@ -45,7 +45,7 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     let again = node.ask(Method::POST, "/v1/cluster/init", json!({"name": "d"})).await.unwrap_err();
     assert!(again.contains("belongs to the cluster"), "{again}");
 
-    // A server comes: map, lease, shards.
+    // A service connects and receives the map, a lease and shards.
     let link = Link::connect(&node.socket(), Role::NetworkServer).await.unwrap();
     assert_eq!((link.welcome().node, link.welcome().incarnation), (2, 1));
     let mut map = link.map();
@@ -63,9 +63,9 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     let database = limit.await.unwrap().unwrap().database.clone().unwrap();
     assert!(database.user.ends_with("-2-network") && database.password.len() == 64, "{database:?}");
     let wall = elpis_cluster::types::unix_ms();
-    assert!((link.cluster_now_ms() - wall).abs() < 1000, "{} against {wall}", link.cluster_now_ms());
+    assert!((link.cluster_now_ms() - wall).abs() < 1000, "cluster time {} differs from wall time {wall}", link.cluster_now_ms());
 
-    // The lease is renewed: the gate stays open, far past its length.
+    // The lease is renewed, so it stays valid well beyond its duration.
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(2) {
         assert_eq!(link.gate().session_if_valid(), Some(1), "after {:?}", began.elapsed());
@@ -73,7 +73,7 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     }
     link.report_event("test", "words").await.unwrap();
     let status = node
-        .until("the status is whole", |status| {
+        .until("the status is complete", |status| {
             status.shards.owned == SHARDS && status.nodes[0].services["network-server"] == "up"
         })
         .await;
@@ -82,7 +82,7 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     assert_eq!(status.can_lose, 0);
     assert!(!serde_json::to_string(&status).unwrap().contains("very secret"));
 
-    // A console that sends one heartbeat and falls silent is killed.
+    // A console that sends one heartbeat and then stops is killed.
     let mut silent = Sleeper::new();
     let hello = Hello { pid: silent.0.id(), ..hello };
     let welcome = node.ask(Method::POST, "/v1/hello", json!(hello)).await.unwrap();
@@ -101,25 +101,26 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     }
     let took = began.elapsed();
     assert!(took > Duration::from_millis(1900) && took < Duration::from_secs(4), "{took:?}");
-    node.until("it is down", |status| status.nodes[0].services["console"] == "down").await;
+    node.until("the console is down", |status| status.nodes[0].services["console"] == "down").await;
 
-    // The node agent comes back: the same process keeps its incarnation and its orders.
+    // The node daemon restarts. The service's process keeps its incarnation and its assignments.
     let socket = node.socket();
     let config = node.end().await;
     let began = Instant::now();
     while link.gate().session_if_valid().is_some() {
-        assert!(began.elapsed() < Duration::from_secs(2), "the gate outlives its lease");
+        assert!(began.elapsed() < Duration::from_secs(2), "the lease guard is still valid after the lease has expired");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let node = Node::start(config);
     while link.gate().session_if_valid().is_none() {
-        assert!(began.elapsed() < LIMIT, "the gate does not open again");
+        assert!(began.elapsed() < LIMIT, "the lease guard did not become valid again");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(link.welcome().incarnation, 1);
-    node.until("it is up again", |status| status.nodes[0].services["network-server"] == "up").await;
+    node.until("the network server is up again", |status| status.nodes[0].services["network-server"] == "up").await;
 
-    // A second node agent on the socket is refused; a second server supersedes the first.
+    // A second node daemon on the same socket is rejected. A second instance of a service supersedes the
+    // first.
     let twin = run(node.config.clone(), CancellationToken::new()).await.unwrap_err();
     assert!(matches!(twin, AgentError::SocketTaken(_)), "{twin}");
     let second = Link::connect(&socket, Role::NetworkServer).await.unwrap();
@@ -138,7 +139,7 @@ async fn accounts_are_made_by_whoever_leads_and_a_failure_is_told() {
     let maker = Maker::new({
         let (orders, broken) = (Arc::clone(&orders), Arc::clone(&broken));
         move |order| {
-            // Who only goes in makes nothing.
+            // A request that only tests the login creates no accounts.
             let works = broken.load(Ordering::SeqCst) && !order.make.is_empty();
             let said = match (order.url.as_str(), works) {
                 ("mysql://wrong/x", _) => Err("nobody answers there".to_owned()),
@@ -152,7 +153,7 @@ async fn accounts_are_made_by_whoever_leads_and_a_failure_is_told() {
         }
     });
     let node = Node::with(folder.path(), "n1", &[Role::Console, Role::TentacleServer], maker);
-    node.until("it answers without a cluster", |status| status.state == "no-cluster").await;
+    node.until("the node responds without a cluster", |status| status.state == "no-cluster").await;
     let database = json!({"url": "mysql://h/x", "user": "root", "password": "very secret"});
     let wrong = json!({"url": "mysql://wrong/x", "user": "root", "password": "very secret"});
     let init = json!({"name": "c", "database": wrong.clone()});
@@ -162,7 +163,7 @@ async fn accounts_are_made_by_whoever_leads_and_a_failure_is_told() {
     let init = json!({"name": "c", "database": database});
     node.ask(Method::POST, "/v1/cluster/init", init).await.unwrap();
     let status = node
-        .until("the failure is told", |status| {
+        .until("the failure is reported", |status| {
             status.database.as_ref().is_some_and(|database| database.accounts.error == "it lacks something")
         })
         .await;
@@ -174,8 +175,8 @@ async fn accounts_are_made_by_whoever_leads_and_a_failure_is_told() {
     let mut map = console.map();
     let first = map.wait_for(|map| map.database.is_some()).await.unwrap().database.clone().unwrap();
     assert!(!first.ready && first.password != "very secret" && first.user != "root");
-    // The master knows it from the node's next heartbeat.
-    node.until("the node is unfit by its accounts", |status| {
+    // The master learns of it from the node's next heartbeat.
+    node.until("the node is unhealthy because of its accounts", |status| {
         status.nodes[0].unfit.contains("accounts are not made")
     })
     .await;
@@ -183,7 +184,7 @@ async fn accounts_are_made_by_whoever_leads_and_a_failure_is_told() {
     broken.store(false, Ordering::SeqCst);
     let ready = map.wait_for(|map| map.database.as_ref().is_some_and(|database| database.ready));
     let ready = tokio::time::timeout(LIMIT, ready).await.unwrap().unwrap().database.clone().unwrap();
-    node.until("all is well", |status| {
+    node.until("all accounts are created", |status| {
         let database = status.database.as_ref().unwrap();
         (database.accounts.made, database.accounts.error.as_str()) == (4, "")
     })
@@ -198,19 +199,20 @@ async fn accounts_are_made_by_whoever_leads_and_a_failure_is_told() {
     let none = tentacle.map().borrow().database.clone().unwrap();
     assert_eq!((none.user.as_str(), none.password.as_str()), ("", ""));
 
-    // What cannot be got into is not named.
+    // A database that cannot be logged in to is not saved.
     let refused = node.ask(Method::POST, "/v1/cluster/database", wrong).await.unwrap_err();
     assert!(refused.contains("nobody answers there; nothing was changed"), "{refused}");
 
-    // Naming the same database again changes nothing; a restart leads anew, and makes sure.
+    // Setting the same database again changes nothing. After a restart, the new master ensures that the
+    // accounts exist.
     node.ask(Method::POST, "/v1/cluster/database", database).await.unwrap();
     assert_eq!(node.status().await.unwrap().database.unwrap().epoch, 1);
     let before = orders.lock().unwrap().len();
     let node = Node::start(node.end().await);
-    node.until("it leads again", |status| status.master.is_some()).await;
+    node.until("the node is the master again", |status| status.master.is_some()).await;
     let began = Instant::now();
     while orders.lock().unwrap().len() == before {
-        assert!(began.elapsed() < LIMIT, "the new master made nothing");
+        assert!(began.elapsed() < LIMIT, "the new master created no accounts");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(orders.lock().unwrap().last().unwrap().make, last.make);
@@ -223,12 +225,12 @@ async fn three_nodes_share_the_work_and_one_may_die() {
     let mut nodes = three(folder.path()).await;
     let master = nodes[0].status().await.unwrap().master.unwrap();
 
-    // A follower dies: its shards move.
+    // A follower dies, and its shards move.
     let at = nodes.iter().position(|node| node.config.raft.name != master).unwrap();
     let dead = nodes.remove(at).end().await;
     let began = Instant::now();
     let status = nodes[0]
-        .until("its shards moved", |status| {
+        .until("the follower's shards have moved", |status| {
             status.shards.owned == SHARDS
                 && status.nodes.iter().any(|node| node.state == "down" && node.shards == 0)
         })
@@ -238,13 +240,13 @@ async fn three_nodes_share_the_work_and_one_may_die() {
     assert!(took < Duration::from_secs(4), "{took:?}");
     assert_eq!(status.can_lose, 0);
 
-    // It comes back, with today's state and not that of its end, and gets work again.
+    // The follower returns with the current state, not the one from its shutdown, and is assigned work again.
     let today = nodes[0].status().await.unwrap().revision;
     nodes.push(Node::start(dead));
-    let first = nodes[2].until("it knows a master", |status| status.master.is_some()).await;
-    assert!(first.revision >= today, "{} and not {today}", first.revision);
+    let first = nodes[2].until("the restarted node knows a master", |status| status.master.is_some()).await;
+    assert!(first.revision >= today, "revision {} is older than {today}", first.revision);
     nodes[0]
-        .until("it is back", |status| {
+        .until("the follower is back", |status| {
             status.can_lose == 1 && status.moves == 0 && status.nodes.iter().all(|node| node.shards > 1200)
         })
         .await;
@@ -254,7 +256,7 @@ async fn three_nodes_share_the_work_and_one_may_die() {
     let dead = nodes.remove(at).end().await;
     let began = Instant::now();
     let status = nodes[0]
-        .until("the master's shards moved", |status| {
+        .until("the master's shards have moved", |status| {
             status.shards.owned == SHARDS
                 && status.nodes.iter().any(|node| node.name == master && node.shards == 0)
         })
@@ -263,33 +265,33 @@ async fn three_nodes_share_the_work_and_one_may_die() {
     println!("the master's shards moved in {took:?}: {:?}", status.failovers.first());
     assert!(took < Duration::from_secs(5), "{took:?}");
     let status = nodes[0]
-        .until("the timeline knows", |status| {
+        .until("the timeline shows the reassignment", |status| {
             status.failovers.first().is_some_and(|seen| seen.reassigned_ms.is_some())
         })
         .await;
     assert_eq!((status.failovers[0].node.as_str(), status.failovers.len()), (master.as_str(), 2));
     nodes.push(Node::start(dead));
 
-    // A drain is two-phase and empties the node; then it may be removed.
+    // A drain moves all shards away in two phases. After that, the node can be removed.
     nodes[0]
-        .until("all are back", |status| {
+        .until("all nodes are back", |status| {
             status.can_lose == 1 && status.moves == 0 && status.nodes.iter().all(|node| node.shards > 1200)
         })
         .await;
     nodes[0].ask(Method::POST, "/v1/node/drain", json!({"node": "n3"})).await.unwrap();
     nodes[0]
-        .until("it is empty", |status| {
+        .until("the drained node has no shards", |status| {
             status.nodes.iter().any(|node| node.name == "n3" && node.state == "draining" && node.shards == 0)
                 && (status.shards.owned, status.moves) == (SHARDS, 0)
         })
         .await;
-    // Who asked for it is known to the console alone, and read on every node.
+    // Only the console knows who requested the drain. Its audit record can be read on every node.
     let line = json!({"who": "eva (console from 10.0.0.9)", "what": "drain n3"});
     nodes[0].ask(Method::POST, "/v1/audit", line).await.unwrap();
     assert!(nodes[0].ask(Method::POST, "/v1/audit", json!({"who": "", "what": "x"})).await.is_err());
     for node in &nodes {
         let begin = Instant::now();
-        // Each reads its own state, which follows the master's.
+        // Each node reads its own state, which can lag behind the master's.
         loop {
             let audit = node.ask(Method::GET, "/v1/audit", Value::Null).await.unwrap();
             let last = audit.as_array().unwrap().last().unwrap();
@@ -301,7 +303,7 @@ async fn three_nodes_share_the_work_and_one_may_die() {
         }
     }
     let key = |node: &Node| std::fs::read(node.config.raft.data_dir.join("cluster.key")).unwrap();
-    assert!(nodes.iter().all(|node| key(node) == key(&nodes[0])), "all hold one cluster key");
+    assert!(nodes.iter().all(|node| key(node) == key(&nodes[0])), "all nodes must have the same cluster key");
     for node in nodes {
         node.end().await;
     }

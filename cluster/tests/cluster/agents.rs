@@ -1,4 +1,4 @@
-//! Node agents in this process, and three of them as one cluster.
+//! Test harness: node daemons in this process, and a cluster of three of them.
 
 use crate::nodes::config;
 use elpis_cluster::agent::accounts::Maker;
@@ -15,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
-/// What a node agent without servers is started with.
+/// Returns the configuration of a node daemon without services.
 pub(crate) fn plain(folder: &Path, name: &str) -> AgentConfig {
     Node::config(folder, name, &[], Maker::new(|_| async { Ok(()) }))
 }
 
-/// A node agent in this process.
+/// A node daemon running in this process.
 pub(crate) struct Node {
     pub(crate) config: AgentConfig,
     stop: CancellationToken,
@@ -32,7 +32,7 @@ impl Node {
         Self::with(folder, name, roles, Maker::new(|_| async { Ok(()) }))
     }
 
-    /// On a machine that the cluster may update.
+    /// Starts a node on a machine that the cluster can update.
     pub(crate) fn of(folder: &Path, name: &str, accounts: Maker, machine: Option<Arc<dyn Machine>>) -> Node {
         let config = AgentConfig { machine, ..Self::config(folder, name, &[], accounts) };
         Self::start(config)
@@ -63,11 +63,11 @@ impl Node {
         let stop = CancellationToken::new();
         let agent = run(config.clone(), stop.clone());
         let running =
-            tokio::spawn(async { agent.await.inspect_err(|error| eprintln!("a node ended: {error}")) });
+            tokio::spawn(async { agent.await.inspect_err(|error| eprintln!("a node daemon failed: {error}")) });
         Node { config, stop, running }
     }
 
-    /// Ends it; the configuration starts it again.
+    /// Stops the node and returns the configuration with which to restart it.
     pub(crate) async fn end(self) -> AgentConfig {
         self.stop.cancel();
         self.running.await.unwrap().unwrap();
@@ -87,7 +87,7 @@ impl Node {
         request(&self.config.socket, Method::GET, "/v1/status", None::<&()>).await.ok()
     }
 
-    /// Waits until the status shows it, with a deadline.
+    /// Waits until the status satisfies `condition`. Panics after a timeout.
     pub(crate) async fn until(&self, what: &str, wanted: impl Fn(&Status) -> bool) -> Status {
         let started = Instant::now();
         let mut last = None;
@@ -100,25 +100,25 @@ impl Node {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        panic!("not within {LIMIT:?}: {what}; {last:#?}");
+        panic!("timed out after {LIMIT:?} waiting until {what}; {last:#?}");
     }
 }
 
-/// Joins the nodes to the first one, as an operator would.
+/// Starts three nodes and forms a cluster from them.
 pub(crate) async fn three(folder: &Path) -> Vec<Node> {
     let nodes = ["n1", "n2", "n3"].iter().map(|name| Node::new(folder, name, &[])).collect();
     joined(nodes).await
 }
 
-/// The same for nodes that are there.
+/// Creates a cluster on the first node and joins the others to it, as an operator would.
 pub(crate) async fn joined(nodes: Vec<Node>) -> Vec<Node> {
     for node in &nodes {
-        node.until("it answers", |status| status.state == "no-cluster").await;
+        node.until("the node responds", |status| status.state == "no-cluster").await;
     }
     let database = json!({"url": "mysql://localhost/x", "user": "u", "password": "p", "ready": false});
     let init = json!({"name": "c", "database": database});
     nodes[0].ask(Method::POST, "/v1/cluster/init", init).await.unwrap();
-    nodes[0].until("the first one leads", |status| status.shards.owned == SHARDS).await;
+    nodes[0].until("the first node is the master", |status| status.shards.owned == SHARDS).await;
     for node in &nodes[1..] {
         let words = nodes[0].ask(Method::POST, "/v1/cluster/add-node", json!({})).await.unwrap();
         let join = json!({"address": words["address"], "words": words["words"]});

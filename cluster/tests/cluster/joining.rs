@@ -1,4 +1,4 @@
-//! Joining by words on loopback: real TLS, real Raft, nodes in one process.
+//! Joining with a join code on loopback. Uses real TLS, real Raft and nodes in one process.
 
 use crate::nodes;
 use elpis_cluster::bootstrap::{JoinError, Progress, add_node, drain, join, remove};
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(40);
 async fn until(what: &str, mut wanted: impl FnMut() -> bool) -> Duration {
     let started = Instant::now();
     while !wanted() {
-        assert!(started.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
+        assert!(started.elapsed() < LIMIT, "timed out after {LIMIT:?} waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     started.elapsed()
@@ -37,7 +37,7 @@ async fn enter(config: Config, address: &str, words: &str) -> Result<RaftNode, J
     join(config, &mut identity, address, words, |_| {}).await
 }
 
-/// Words that are well-formed, and wrong.
+/// Returns a code that is well-formed but wrong.
 fn wrong(words: &str) -> String {
     words::encode(words::decode(words).unwrap() ^ 1)
 }
@@ -63,7 +63,7 @@ async fn three_nodes_form_by_words_and_one_leaves() {
     assert_eq!(ended, ["connect", "prove", "check", "start", "follow"]);
     println!("{told:?}");
 
-    // The third one right after, through the second, which is not the leader.
+    // The third node joins right afterwards through the second, which is not the leader.
     let code = add_node(&n2).await.unwrap();
     let started = Instant::now();
     let n3 = enter(config(folder.path(), "n3"), &code.address, &code.words).await.unwrap();
@@ -75,7 +75,7 @@ async fn three_nodes_form_by_words_and_one_leaves() {
     let audit = n1.state().borrow().audit.iter().map(|line| line.what.clone()).collect::<Vec<_>>();
     assert_eq!(audit.iter().filter(|what| what.contains("admitted")).count(), 2, "{audit:?}");
 
-    // The leader is taken out, asked of another node: leadership, vote and membership go over.
+    // Remove the leader through another node. Its leadership, vote and membership are all given up.
     assert!(n1.raft_view().is_leader);
     for node in nodes {
         n2.propose(Command::NodeUp { node: node.id(), session: 1 }).await.unwrap();
@@ -85,8 +85,8 @@ async fn three_nodes_form_by_words_and_one_leaves() {
     drain(&n2, n1.id()).await.unwrap();
     let started = Instant::now();
     remove(&n2, n1.id()).await.unwrap();
-    println!("the leader was taken out in {:?}", started.elapsed());
-    until("it is gone everywhere", || {
+    println!("the leader was removed in {:?}", started.elapsed());
+    until("all nodes see the removal", || {
         [&n2, &n3].iter().all(|n| {
             let view = n.raft_view();
             n.state().borrow().nodes[&n1.id()].state == NodeState::Removed
@@ -98,7 +98,7 @@ async fn three_nodes_form_by_words_and_one_leaves() {
     })
     .await;
     n3.propose(Command::ConfigChanged).await.unwrap();
-    assert!(n1.call(n2.id(), "x", Vec::new()).await.is_err(), "a removed node is let in");
+    assert!(n1.call(n2.id(), "x", Vec::new()).await.is_err(), "a removed node must be rejected");
     for node in nodes {
         node.shutdown().await;
     }
@@ -112,21 +112,21 @@ async fn wrong_words_burn_the_code_and_a_used_one_admits_nobody() {
     let stranger = config(folder.path(), "n2");
     for left in (0..5).rev() {
         let error = enter(stranger.clone(), &code.address, &wrong(&code.words)).await.unwrap_err();
-        assert!(error.to_string().contains("words are wrong"), "{error}");
-        assert_eq!(error.to_string().contains("burnt"), left == 0, "{error}");
+        assert!(error.to_string().contains("join code is wrong"), "{error}");
+        assert_eq!(error.to_string().contains("revoked"), left == 0, "{error}");
         assert_eq!(n1.state().borrow().joins.values().next().unwrap().tries, left);
     }
     let error = enter(stranger.clone(), &code.address, &code.words).await.unwrap_err();
-    assert!(error.to_string().contains("five wrong tries"), "{error}");
+    assert!(error.to_string().contains("five failed attempts"), "{error}");
     let audit = n1.state().borrow().audit.clone();
-    assert_eq!(audit.iter().filter(|line| line.what.contains("wrong words")).count(), 5);
+    assert_eq!(audit.iter().filter(|line| line.what.contains("wrong join code")).count(), 5);
     assert!(audit.iter().any(|line| line.what.contains("n2 refused")));
 
     let code = add_node(&n1).await.unwrap();
     let n2 = enter(stranger, &code.address, &code.words).await.unwrap();
-    // The same words again, by another machine.
+    // Another machine tries the same code.
     let error = enter(config(folder.path(), "n3"), &code.address, &code.words).await.unwrap_err();
-    assert!(error.to_string().contains("was used"), "{error}");
+    assert!(error.to_string().contains("already used"), "{error}");
     assert_eq!(n1.state().borrow().members().count(), 2);
     n2.shutdown().await;
     n1.shutdown().await;
@@ -137,7 +137,7 @@ async fn a_refusal_names_everything_at_once() {
     let folder = tempfile::tempdir().unwrap();
     let n1 = first(&folder).await;
     let code = add_node(&n1).await.unwrap();
-    // An expired code, as the state would hold it in an hour.
+    // Make the code expired, as it would be after an hour.
     let (name, old) = n1.state().borrow().joins.iter().next().map(|(n, j)| (n.clone(), j.clone())).unwrap();
     let expired = Command::OpenJoin { code: name, verifier: old.verifier.0, expires_ms: 1, tries: 5 };
     n1.propose(expired).await.unwrap();
@@ -162,14 +162,14 @@ async fn a_refusal_names_everything_at_once() {
     assert!(identity.place.is_none());
     assert_eq!(n1.state().borrow().members().count(), 1);
 
-    // A port that answers with another key is not the newcomer's.
+    // A port that presents a different key does not belong to the joining node.
     let code = add_node(&n1).await.unwrap();
     let bad = Config { advertise: n1.config().advertise.clone(), ..config(folder.path(), "bad") };
     let error = enter(bad, &code.address, &code.words).await.unwrap_err();
     assert!(error.to_string().contains("cannot reach the cluster port"), "{error}");
     assert!(error.to_string().contains("belongs to another machine"), "{error}");
 
-    // A node that belongs to a cluster already; the words stay good for another one.
+    // A node that already belongs to a cluster is rejected, and the code stays valid for another node.
     let error = join(
         config(folder.path(), "n5"),
         &mut Identity::open(&n1.config().data_dir).unwrap(),
@@ -204,17 +204,17 @@ async fn who_sits_between_is_refused() {
         let _ = tokio::io::copy_bidirectional(&mut left, &mut right).await;
     });
     let error = enter(config(folder.path(), "n2"), &relay_address, &code.words).await.unwrap_err();
-    assert!(error.to_string().contains("words are wrong"), "{error}");
+    assert!(error.to_string().contains("join code is wrong"), "{error}");
     assert_eq!(n1.state().borrow().members().count(), 1);
-    assert_eq!(n1.state().borrow().joins.values().next().unwrap().tries, 4, "it counts as a wrong try");
+    assert_eq!(n1.state().borrow().joins.values().next().unwrap().tries, 4, "the relayed join counts as a failed attempt");
     relaying.await.unwrap();
 
-    // A cluster that does not know the words cannot play the member either.
+    // A cluster that does not know the code cannot impersonate the member either.
     let elsewhere = tempfile::tempdir().unwrap();
     let other = first(&elsewhere).await;
     let error = enter(config(folder.path(), "n3"), &other.config().advertise, &code.words).await.unwrap_err();
-    assert!(error.to_string().contains("is open"), "{error}");
-    // The same words without anybody between are good.
+    assert!(error.to_string().contains("is active"), "{error}");
+    // The same code works without the relay.
     let n2 = enter(config(folder.path(), "n2"), &code.address, &code.words).await.unwrap();
     for node in [other, n2, n1] {
         node.shutdown().await;
@@ -238,7 +238,7 @@ async fn noise_on_the_join_protocol_ends_in_bounded_time() {
         stream.shutdown().await.unwrap();
         let mut answer = Vec::new();
         let read = tokio::time::timeout(LIMIT, stream.read_to_end(&mut answer)).await;
-        assert!(read.is_ok(), "{body:?} is served without end");
+        assert!(read.is_ok(), "the connection stays open after {body:?}");
         assert!(answer.len() < 1024, "{} bytes for {body:?}", answer.len());
     }
     assert!(n1.raft_view().is_leader && n1.raft_view().failed.is_none());
@@ -252,7 +252,7 @@ async fn a_node_that_lost_the_answer_asks_again_and_the_places_are_bounded() {
     let code = add_node(&n1).await.unwrap();
     let second = config(folder.path(), "n2");
     let mut identity = Identity::open(&second.data_dir).unwrap();
-    // Admitted, and then the connection broke.
+    // Simulate an admission after which the connection broke.
     let name = n1.state().borrow().joins.keys().next().unwrap().clone();
     let admit = Command::AdmitNode {
         uuid: "first try".to_owned(),
@@ -267,24 +267,24 @@ async fn a_node_that_lost_the_answer_asks_again_and_the_places_are_bounded() {
     let burn = Command::BurnJoin { code: name, whole: true };
     n1.propose(Command::Batch(vec![burn, admit])).await.unwrap();
 
-    // Eight strangers say nothing; a ninth is told so at once.
+    // Eight idle connections take all permits, so a ninth is rejected immediately.
     let noise = Identity::open(&folder.path().join("noise")).unwrap();
     let connector = TlsConnector::from(tls::client(&noise, None, tls::ALPN_JOIN).unwrap());
     let mut silent = Vec::new();
     for _ in 0..8 {
         let tcp = tokio::net::TcpStream::connect(&code.address).await.unwrap();
         let mut stream = connector.connect(ServerName::try_from("elpis").unwrap(), tcp).await.unwrap();
-        // The first word of the member: this one has its place.
+        // The member's first message shows that this connection holds a permit.
         tokio::io::AsyncReadExt::read_u32(&mut stream).await.unwrap();
         silent.push(stream);
     }
     let error = join(second.clone(), &mut identity, &code.address, &code.words, |_| {}).await.unwrap_err();
-    assert!(error.to_string().contains("too many nodes join"), "{error}");
+    assert!(error.to_string().contains("too many nodes are joining"), "{error}");
     drop(silent);
 
     let started = Instant::now();
     let n2 = loop {
-        // As the node agent does it: in a task of its own.
+        // Join in a separate task, as the node daemon does.
         let (config, address, words) = (second.clone(), code.address.clone(), code.words.clone());
         let mut identity = identity.clone();
         let joining =

@@ -1,4 +1,4 @@
-//! Who leads: after a kill, after a hand-over, and when the leader was admitted while a node was away.
+//! Leadership after a kill, after a transfer, and when the leader was admitted while a node was offline.
 
 use crate::nodes;
 use elpis_cluster::bootstrap::{add_node, join};
@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// From the kill to a new leader that every survivor knows: twice election_max and some for a busy machine.
+/// Maximum time from the kill until every survivor knows a new leader: twice election_max, plus a margin for
+/// a busy machine.
 const NEW_LEADER: Duration = Duration::from_secs(2);
 
-/// A node with a runtime of its own, so that it can be dropped without a farewell.
+/// A node with its own runtime, so that it can be killed without a clean shutdown.
 struct Own {
     runtime: Option<Runtime>,
     node: RaftNode,
@@ -29,7 +30,7 @@ impl Own {
         Own { runtime: Some(runtime), node, config }
     }
 
-    /// Ends all its tasks and connections at once, as a killed process does.
+    /// Ends all of the node's tasks and connections at once, as killing the process would.
     fn kill(mut self) -> Config {
         let runtime = self.runtime.take().unwrap();
         let config = self.config.clone();
@@ -41,7 +42,7 @@ impl Own {
 fn until(what: &str, mut wanted: impl FnMut() -> bool) -> Duration {
     let started = Instant::now();
     while !wanted() {
-        assert!(started.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
+        assert!(started.elapsed() < LIMIT, "timed out after {LIMIT:?} waiting for: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
     started.elapsed()
@@ -93,7 +94,8 @@ fn a_killed_leader_is_replaced_and_a_later_member_may_lead() {
     let n1 = again(first_config);
     until("the killed node follows", || n1.node.raft_view().leader.is_some());
 
-    // The third node is away, or leads: the other one is away. A fourth comes, votes and gets the leadership.
+    // Of n2 and n3, the one that is not the leader goes offline. A fourth node joins, becomes a voter and
+    // takes over leadership.
     let (leader, away) = if n2.node.raft_view().is_leader { (n2, n3) } else { (n3, n2) };
     let away_id = away.node.id();
     let away_config = away.kill();
@@ -105,18 +107,18 @@ fn a_killed_leader_is_replaced_and_a_later_member_may_lead() {
     let voters = leader.node.raft_view().voters;
     assert!(voters.contains(&later) && !voters.contains(&away_id) && voters.len() == 3, "{voters:?}");
 
-    assert!(ask.block_on(n1.node.transfer_leader(later)).is_err(), "a follower has nothing to give");
+    assert!(ask.block_on(n1.node.transfer_leader(later)).is_err(), "a follower cannot transfer leadership");
     let handed = Instant::now();
-    until("it may hand over", || ask.block_on(leader.node.transfer_leader(later)).is_ok());
+    until("the leader can transfer leadership", || ask.block_on(leader.node.transfer_leader(later)).is_ok());
     assert!(leader.node.raft_view().transferring || !leader.node.raft_view().is_leader);
-    until("the new member leads", || {
+    until("the new member is the leader", || {
         [&n1, &leader, &n4].iter().all(|n| n.node.raft_view().leader == Some(later))
     });
-    println!("handed over in {:?}", handed.elapsed());
+    println!("leadership transferred in {:?}", handed.elapsed());
 
-    // It knows the fourth neither by its state nor from its join.
+    // The returning node knows the fourth neither from its state nor from its join.
     let back = again(away_config);
-    let took = until("the node that was away follows a leader it has never met", || {
+    let took = until("the node that was offline follows a leader that it has never seen", || {
         back.node.raft_view().leader == Some(later) && back.node.state().borrow().nodes.contains_key(&later)
     });
     println!("followed after {took:?}");

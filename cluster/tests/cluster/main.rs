@@ -1,5 +1,5 @@
-//! The cluster's nodes on loopback: they form, join, move, lead and update.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step ends the test
+//! Cluster tests with nodes on loopback: formation, joins, address changes, leadership and updates.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // a panic fails the test
 
 mod accepting;
 mod agent;

@@ -1,4 +1,4 @@
-//! Nodes that are found again after their addresses have changed.
+//! Nodes reconnect after their addresses have changed.
 
 use crate::agents;
 use agents::{Node, joined, three};
@@ -7,7 +7,8 @@ use elpis_node_api::SHARDS;
 use std::net::{IpAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 
-/// One that may follow, then two at once, with the one that leads among them: only the third can be reached by both.
+/// First one node moves, probably a follower. Then two move at once, including the master, so that both can
+/// reach only the third.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_have_moved_work_on_under_their_new_addresses() {
     let folder = tempfile::tempdir().unwrap();
@@ -26,7 +27,7 @@ async fn nodes_that_have_moved_work_on_under_their_new_addresses() {
         let nodes: Vec<&Node> = nodes.iter().flatten().collect();
         let wanted: Vec<String> = nodes.iter().map(|node| node.config.raft.advertise.clone()).collect();
         for node in &nodes {
-            let status = node.until("all are where they are now, and work", |status| {
+            let status = node.until("all nodes are up at their new addresses", |status| {
                 let at = status.nodes.iter().map(|node| &node.address);
                 at.eq(&wanted)
                     && status.nodes.iter().all(|node| node.state == "up" && node.lease_ms_left > 0)
@@ -34,7 +35,7 @@ async fn nodes_that_have_moved_work_on_under_their_new_addresses() {
             });
             status.await;
         }
-        // Newcomers are sent where a member is now.
+        // Joining nodes are given the member's current address.
         let words = nodes[0].ask(elpis_node_api::Method::POST, "/v1/cluster/add-node", serde_json::json!({}));
         assert_eq!(words.await.unwrap()["address"], wanted[0]);
     }
@@ -43,7 +44,8 @@ async fn nodes_that_have_moved_work_on_under_their_new_addresses() {
     }
 }
 
-/// A machine is given another address while it works; its node agent is then started anew with what it was told first.
+/// A machine's address changes while it runs. Its node daemon is then restarted with its original
+/// configuration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_machine_gets_another_address_is_followed() {
     let folder = tempfile::tempdir().unwrap();
@@ -61,7 +63,7 @@ async fn a_node_whose_machine_gets_another_address_is_followed() {
     let gets = |last: u8| has.lock().unwrap()[0].1 = [127, 0, 0, last].into();
     let stands = async |last: u8| {
         let wanted = format!("127.0.0.{last}:{port}");
-        let status = nodes[0].until("it stands where it is now", |status| {
+        let status = nodes[0].until("the cluster has the node's current address", |status| {
             status.nodes[2].address == wanted && status.nodes[2].state == "up" && status.can_lose == 1
         });
         status.await
@@ -69,12 +71,12 @@ async fn a_node_whose_machine_gets_another_address_is_followed() {
     stands(2).await;
     gets(4);
     stands(4).await;
-    // Other ones may be told where it was, never where it is not.
+    // After the restart, the node must not report its original address, which it no longer has.
     let config = third.end().await;
-    nodes[0].until("it is gone", |status| status.nodes[2].state != "up").await;
+    nodes[0].until("the node is down", |status| status.nodes[2].state != "up").await;
     let third = Node::start(config);
     nodes[0]
-        .until("it is back", |status| {
+        .until("the node is back", |status| {
             assert_eq!(status.nodes[2].address, format!("127.0.0.4:{port}"));
             status.nodes[2].state == "up" && status.nodes[2].lease_ms_left > 0
         })

@@ -1,16 +1,16 @@
-//! What tests of whole nodes share.
+//! Helpers shared by the tests of whole nodes.
 
 use elpis_cluster::profile::Profile;
 use elpis_cluster::raft_node::Config;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-/// An address that was free a moment ago.
+/// Returns an address whose port was free a moment ago.
 pub(crate) fn free_port() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
-/// A node of this name, with a folder and a port of its own.
+/// Returns the configuration of a node with this name, and its own data directory and port.
 pub(crate) fn config(folder: &Path, name: &str) -> Config {
     let listen = free_port();
     Config {

@@ -1,5 +1,5 @@
-//! Three real nodes on loopback: mTLS, redb on disk, openraft. What is committed survives a restart and the death of
-//! the leader.
+//! Three real nodes on loopback, with mTLS, redb on disk and openraft. Committed entries survive a restart
+//! and the loss of the leader.
 
 use crate::nodes;
 use elpis_cluster::identity::{Identity, Peer, Place};
@@ -12,17 +12,17 @@ use std::time::{Duration, Instant};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Waits until `wanted` holds, with a deadline.
+/// Waits until `condition` holds. Panics after a timeout.
 async fn until(what: &str, mut wanted: impl FnMut() -> bool) -> Duration {
     let started = Instant::now();
     while !wanted() {
-        assert!(started.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
+        assert!(started.elapsed() < LIMIT, "timed out after {LIMIT:?} waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     started.elapsed()
 }
 
-/// Admits one more node through `first` and starts it, as a joining node would.
+/// Admits another node through `first` and starts it, as a join would.
 async fn grow(first: &RaftNode, folder: &Path, name: &str) -> (RaftNode, Config) {
     start_admitted(first, config(folder, name)).await
 }
@@ -40,7 +40,7 @@ async fn start_admitted(first: &RaftNode, config: Config) -> (RaftNode, Config) 
         console_address: String::new(),
         version: "0.1.0".to_owned(),
     };
-    let Applied::Admitted(node) = first.propose(admit).await.unwrap() else { panic!("not admitted") };
+    let Applied::Admitted(node) = first.propose(admit).await.unwrap() else { panic!("the node was not admitted") };
     let state = first.state().borrow().clone();
     let peers: BTreeMap<u64, Peer> = state
         .nodes
@@ -72,7 +72,7 @@ async fn a_commit_survives_the_leader_and_a_restart() {
     let (second, _) = grow(&first, folder.path(), "n2").await;
     let (third, _) = grow(&first, folder.path(), "n3").await;
     first.change_members(MemberChange::Balance).await.unwrap();
-    until("three voters everywhere", || {
+    until("all nodes see three voters", || {
         [&first, &second, &third].iter().all(|n| n.raft_view().voters.len() == 3)
     })
     .await;
@@ -83,7 +83,7 @@ async fn a_commit_survives_the_leader_and_a_restart() {
     // A follower's proposal reaches the leader.
     second.propose(Command::Assign { shards: vec![(7, second.id())] }).await.unwrap();
     let owner = |node: &RaftNode| node.state().borrow().map().shards[7].node;
-    until("the assignment is everywhere", || {
+    until("all nodes have the assignment", || {
         [&first, &second, &third].iter().all(|n| owner(n) == second.id())
     })
     .await;
@@ -96,10 +96,10 @@ async fn a_commit_survives_the_leader_and_a_restart() {
             && third.raft_view().leader.is_some_and(|l| l != dead)
     })
     .await;
-    assert!(took < Duration::from_secs(10), "a new leader took {took:?}");
+    assert!(took < Duration::from_secs(10), "electing a new leader took {took:?}");
     third.propose(Command::Assign { shards: vec![(8, third.id())] }).await.unwrap();
 
-    // The old leader comes back from its disk and learns what it missed.
+    // The old leader restarts from its disk and catches up.
     let back =
         RaftNode::start(first_config.clone(), Identity::open(&first_config.data_dir).unwrap()).await.unwrap();
     until("the restarted node caught up", || {
@@ -108,7 +108,7 @@ async fn a_commit_survives_the_leader_and_a_restart() {
     })
     .await;
 
-    // Alone, a node promises nothing, and says so in bounded time.
+    // Without quorum, a proposal fails in bounded time.
     second.shutdown().await;
     third.shutdown().await;
     let alone = back.propose(Command::Assign { shards: vec![(9, second.id())] });
@@ -116,8 +116,8 @@ async fn a_commit_survives_the_leader_and_a_restart() {
     back.shutdown().await;
 }
 
-/// Stands before a node: the first answer of each connection comes late, as from a machine that is slow at cryptography
-/// or from far away.
+/// Starts a proxy in front of a node that delays the first response of each connection, like a machine that
+/// is slow at cryptography or far away.
 async fn slow_at_first(to: std::net::SocketAddr, late: Duration) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -137,7 +137,7 @@ async fn slow_at_first(to: std::net::SocketAddr, late: Duration) -> String {
     address
 }
 
-/// Longer than any question waits: each one that gives up must not throw the handshake away.
+/// The handshake outlasts every request timeout, so a request that times out must not discard it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_handshake_is_finished_all_the_same() {
     let folder = tempfile::tempdir().unwrap();
@@ -151,11 +151,11 @@ async fn a_slow_handshake_is_finished_all_the_same() {
     let (begin, mut given_up) = (Instant::now(), 0);
     while first.call(second.id(), "echo", b"x".to_vec()).await.is_err() {
         given_up += 1;
-        assert!(begin.elapsed() < LIMIT, "no answer after {given_up} questions");
+        assert!(begin.elapsed() < LIMIT, "no response after {given_up} requests");
     }
-    assert!(given_up > 0, "the handshake was not slow: this shows nothing");
+    assert!(given_up > 0, "the handshake was not slow, so the test proves nothing");
     let state = |node: &RaftNode| node.state().borrow().nodes.len();
-    until("the slow node follows", || state(&second) == state(&first)).await;
+    until("the slow node has caught up", || state(&second) == state(&first)).await;
     first.shutdown().await;
     second.shutdown().await;
 }
@@ -167,7 +167,7 @@ async fn a_node_with_another_key_is_not_let_in() {
     let mut identity = Identity::open(&first_config.data_dir).unwrap();
     let first = RaftNode::init_cluster(first_config.clone(), &mut identity, "test").await.unwrap();
     let state = first.state().borrow().clone();
-    // A stranger who knows everything but holds a key that nobody pinned.
+    // A node that has all the cluster's details, but whose key is not pinned.
     let config = config(folder.path(), "stranger");
     let mut stranger = Identity::open(&config.data_dir).unwrap();
     let peers = BTreeMap::from([(
@@ -187,7 +187,7 @@ async fn a_node_with_another_key_is_not_let_in() {
     let node = RaftNode::start(config, stranger).await.unwrap();
     first.on_call(|_, _, _| async { Ok(b"heard".to_vec()) });
     assert!(node.call(first.id(), "renew", Vec::new()).await.is_err());
-    // The same call by an admitted node is answered: the refusal above is the pin's.
+    // The same call from an admitted node succeeds, which shows that the pin caused the rejection above.
     let (admitted, _) = grow(&first, folder.path(), "n2").await;
     assert_eq!(admitted.call(first.id(), "renew", Vec::new()).await.unwrap(), b"heard");
     admitted.shutdown().await;

@@ -1,5 +1,5 @@
-//! A newer image over three node agents with real sockets and files; their machines are stand-ins that do as an
-//! appliance does: one starts anew by ending its node agent and starting it with the other version.
+//! A rolling update of three node daemons with real sockets and files. Their machines are mocks that behave
+//! like an appliance: a reboot stops the node daemon and starts it with the other version.
 
 use crate::agents;
 use agents::{LIMIT, Node, joined};
@@ -18,13 +18,13 @@ use std::time::{Duration, Instant};
 #[derive(Clone, Debug, Default)]
 struct World {
     look: Look,
-    /// The new version does not work here.
+    /// Whether the new version fails on this machine.
     bad: bool,
-    /// It was told to start anew.
+    /// Whether a reboot was requested.
     restarts: bool,
 }
 
-/// An image is a text, its first word the version.
+/// A mock machine. Its images are text files whose first word is the version.
 #[derive(Clone, Debug, Default)]
 struct Fake(Arc<Mutex<World>>);
 
@@ -42,7 +42,7 @@ impl Machine for Fake {
     fn order(&self, act: Act, _: i64) -> Result<(), String> {
         let mut world = self.0.lock().unwrap();
         match act {
-            Act::Take => return Err("nobody orders that of a machine".to_owned()),
+            Act::Take => return Err("this action is never sent to a machine".to_owned()),
             Act::Write => {
                 (world.look.written, world.look.fell_back) = ("2".to_owned(), String::new());
             }
@@ -57,7 +57,7 @@ impl Fake {
         self.0.lock().unwrap().restarts
     }
 
-    /// As after a start.
+    /// Updates the state as a reboot would.
     fn started(&self) {
         let mut world = self.0.lock().unwrap();
         let written = std::mem::take(&mut world.look.written);
@@ -89,7 +89,8 @@ async fn send(node: &Node, image: String) -> Result<Value, String> {
     upload(&node.socket(), "/v1/update/image", body, LIMIT).await.map_err(|error| error.to_string())
 }
 
-/// Starts machines anew as they are told, until the status shows it; looked at through a node that does not.
+/// Reboots machines on request until the status of a node that knows a master satisfies `condition`. Returns
+/// that status and the names of the rebooted nodes.
 async fn until(
     nodes: &mut Vec<Node>,
     machines: &[Fake],
@@ -115,7 +116,7 @@ async fn until(
                 return (status, restarted);
             }
         }
-        assert!(begun.elapsed() < LIMIT * 4, "not in time: {what}; {:#?}", nodes[0].status().await);
+        assert!(begun.elapsed() < LIMIT * 4, "timed out waiting until {what}; {:#?}", nodes[0].status().await);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -127,7 +128,7 @@ async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
     let mut nodes = joined(nodes).await;
     let master = nodes[0].status().await.unwrap().master.unwrap();
 
-    // What is no image, and one that nobody brought.
+    // An invalid image is rejected, and so is an update without an image.
     let refused = send(&nodes[1], " nothing".repeat(100_000)).await.unwrap_err();
     assert!(refused.contains("the image is not taken: it is not signed"), "{refused}");
     let start = |node: &Node, body: Value| {
@@ -139,7 +140,7 @@ async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
     let refused = start(&nodes[1], json!({})).await.unwrap_err().to_string();
     assert!(refused.contains("no node has an image"), "{refused}");
 
-    // Larger than one part of what goes from node to node.
+    // Larger than one chunk of the transfer between nodes.
     let image = format!("2 {}", "x".repeat(3 << 20));
     let taken = send(&nodes[1], image.clone()).await.unwrap();
     assert_eq!((taken["version"].as_str(), taken["bytes"].as_u64()), (Some("2"), Some(image.len() as u64)));
@@ -153,7 +154,7 @@ async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
     start(&nodes[1], json!({ "watch_s": 1 })).await.unwrap();
     let again = start(&nodes[0], json!({})).await.unwrap_err().to_string();
     assert!(again.contains("an update to 2 goes on"), "{again}");
-    let (status, restarted) = until(&mut nodes, &machines, "all are updated", |status| {
+    let (status, restarted) = until(&mut nodes, &machines, "all nodes are updated", |status| {
         status.update.as_ref().is_some_and(|update| update.state != "going")
     })
     .await;
@@ -161,10 +162,10 @@ async fn all_nodes_are_updated_one_after_the_other_and_the_master_last() {
     assert_eq!((update.state.as_str(), update.why.clone()), ("done", None), "{update:?}");
     assert_eq!((restarted.len(), restarted.last()), (3, Some(&master)), "{restarted:?}");
     assert!(status.nodes.iter().all(|node| node.program == "2" && node.state != "draining"), "{status:#?}");
-    // Images that nobody needs go.
+    // Images that are no longer needed are deleted.
     let begun = Instant::now();
     while nodes.iter().any(|node| node.config.raft.data_dir.join("update/image.iso").exists()) {
-        assert!(begun.elapsed() < LIMIT, "an image stays");
+        assert!(begun.elapsed() < LIMIT, "an image was not deleted");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     for node in nodes {
@@ -181,7 +182,7 @@ async fn a_version_that_does_not_work_on_one_stops_all_and_leaves_the_others_alo
     send(&nodes[0], "2 bad".to_owned()).await.unwrap();
     let started = nodes[0].ask(Method::POST, "/v1/update/start", json!({ "watch_s": 1 })).await.unwrap();
     assert_eq!(started["begun"], true);
-    let (status, restarted) = until(&mut nodes, &machines, "it stopped", |status| {
+    let (status, restarted) = until(&mut nodes, &machines, "the update has stopped", |status| {
         status.update.as_ref().is_some_and(|update| update.state == "stopped")
             && status.nodes.iter().all(|node| node.state == "up")
     })
@@ -191,7 +192,7 @@ async fn a_version_that_does_not_work_on_one_stops_all_and_leaves_the_others_alo
     assert_eq!(restarted.len(), 1, "{restarted:?}");
     assert!(status.nodes.iter().all(|node| node.program == "1"), "{:#?}", status.nodes);
 
-    // A person stops one that goes on; the next may begin.
+    // An operator stops a running update, after which another one can start.
     nodes[0].ask(Method::POST, "/v1/update/start", json!({ "watch_s": 3600 })).await.unwrap();
     nodes[0].ask(Method::POST, "/v1/update/stop", json!({})).await.unwrap();
     let status = nodes[0].status().await.unwrap();

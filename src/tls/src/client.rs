@@ -1,4 +1,4 @@
-//! Towards servers that are not ours.
+//! TLS client configurations for external servers.
 
 use crate::{TlsError, Verifier, certificates, crypto, file_error};
 use rustls::client::WantsClientCert;
@@ -6,7 +6,7 @@ use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Authorities that Debian knows.
+/// Path of Debian's bundle of certificate authorities.
 pub const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
@@ -17,23 +17,23 @@ fn done(builder: ConfigBuilder<ClientConfig, WantsClientCert>) -> Arc<ClientConf
     Arc::new(builder.with_no_client_auth())
 }
 
-/// Servers whose certificate is signed for their name by one of these authorities (PEM). One that cannot be read is left
-/// out.
+/// Returns a configuration that trusts servers whose certificate is valid for their name and issued by one of
+/// the authorities in this PEM file. Unparsable authorities are skipped.
 ///
 /// # Errors
-/// The file cannot be read, or holds none that can be used.
+/// If the file cannot be read or contains no usable certificate.
 pub fn known_by(authorities: &Path) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = RootCertStore::empty();
     if roots.add_parsable_certificates(certificates(authorities)?).0 == 0 {
-        return Err(file_error(authorities, &"it holds no certificate that can be used"));
+        return Err(file_error(authorities, &"the file contains no usable certificate"));
     }
     Ok(done(builder()?.with_root_certificates(roots)))
 }
 
-/// Servers whose certificate passes, whoever has signed it.
+/// Returns a configuration that trusts servers whose certificate passes `verifier`, regardless of its issuer.
 ///
 /// # Errors
-/// The library's.
+/// If rustls rejects the configuration.
 pub fn that(verifier: Arc<Verifier>) -> Result<Arc<ClientConfig>, TlsError> {
     Ok(done(builder()?.dangerous().with_custom_certificate_verifier(verifier)))
 }

@@ -1,5 +1,5 @@
-//! The certificate that an operator gave a machine for its console and its Tentacle server: chain and key in one file
-//! (PEM), so that one never stands without the other.
+//! The custom certificate that an operator installs for a machine's console and Tentacle server. The chain
+//! and the key share one PEM file, so that neither can exist without the other.
 
 use crate::fingerprint;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -11,43 +11,44 @@ use std::path::Path;
 use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
 
-/// Its name in the folder of certificates.
+/// File name of the custom certificate in the certificate directory.
 pub const FILE: &str = "given.pem";
-/// Name of another file there: what agents have to send.
+/// File name, in the same directory, of the password that agents must send.
 pub const AGENTS_PASSWORD: &str = "agents.password";
-/// Rights of the files there: the console writes them, the Tentacle server's group reads them.
+/// Permissions of the files in that directory: the console writes them, and the Tentacle server's group reads
+/// them.
 pub const GIVEN: u32 = 0o640;
-/// Longest file.
+/// Maximum size of the PEM file, in bytes.
 pub const LONGEST: usize = 64 << 10;
-/// Longest chain.
+/// Maximum number of certificates in a chain.
 const CHAIN: usize = 10;
 const DAY_S: i64 = 24 * 3600;
-/// A certificate that ends sooner than this is told of.
+/// Remaining validity below which an expiry warning is shown, in seconds.
 const SOON_S: i64 = 21 * DAY_S;
 
-/// What a certificate says.
+/// Details of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// As browsers show it.
+    /// SHA-256 fingerprint, formatted as browsers show it.
     pub sha256: String,
-    /// Hosts and addresses that it is for.
+    /// Host names and IP addresses for which the certificate is valid.
     pub names: Vec<String>,
-    /// Unix seconds.
+    /// Start of validity, in Unix seconds.
     pub begins: i64,
-    /// Unix seconds; after that nobody takes it.
+    /// End of validity, in Unix seconds.
     pub ends: i64,
-    /// Nobody else has signed it.
+    /// Whether the issuer is the same as the subject.
     pub self_signed: bool,
 }
 
 impl Facts {
-    /// Of a certificate (DER).
+    /// Extracts the details of a DER certificate.
     ///
     /// # Errors
-    /// It is none.
+    /// If the certificate cannot be parsed.
     pub fn of(certificate: &[u8]) -> Result<Facts, String> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
-            .map_err(|error| format!("the certificate cannot be read: {error}"))?;
+            .map_err(|error| format!("cannot parse the certificate: {error}"))?;
         let names = parsed.subject_alternative_name().ok().flatten();
         let names =
             names.map_or(Vec::new(), |names| names.value.general_names.iter().filter_map(name).collect());
@@ -62,17 +63,18 @@ impl Facts {
 }
 
 impl Facts {
-    /// What is to be said of a certificate that nobody will take before long.
+    /// Returns a warning if the certificate has expired or expires soon.
     #[must_use]
     pub fn ends_soon(&self, now_s: i64) -> Option<String> {
         let left = self.ends.saturating_sub(now_s);
         let how = match left {
-            ..=0 => "has ended".to_owned(),
-            _ => format!("ends in {} days", left / DAY_S),
+            ..=0 => "has expired".to_owned(),
+            _ => format!("expires in {} days", left / DAY_S),
         };
         let text = || {
             format!(
-                "the certificate that browsers and agents see {how}: give a new one (page Cluster, Certificate)"
+                "the certificate for browsers and agents {how}: install a new one (Cluster > \
+                 Certificate)"
             )
         };
         (left < SOON_S).then(text)
@@ -91,85 +93,89 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// Chain and key, which belong together.
+/// A certificate chain and its matching private key.
 #[derive(Clone, Debug)]
 pub struct Pair {
-    /// For the library.
+    /// The chain and the key for rustls.
     pub key: Arc<CertifiedKey>,
-    /// What the first certificate says.
+    /// Details of the leaf certificate.
     pub facts: Facts,
-    /// The certificates alone, PEM.
+    /// The certificates without the key, as PEM.
     pub chain: String,
 }
 
-/// What was understood of the certificates, written anew: what else a text holds, a key above all, is not in it.
+/// Re-encodes the parsed certificates as PEM, which drops everything else in the input, especially the
+/// private key.
 fn written(chain: &[CertificateDer<'_>]) -> String {
     chain.iter().map(|one| pem::encode(&pem::Pem::new("CERTIFICATE", one.to_vec()))).collect()
 }
 
-/// Each certificate is signed by the next one, by its name.
+/// Checks that each certificate's issuer is the subject of the next one. Only names are compared.
 fn follows(chain: &[CertificateDer<'_>]) -> Result<(), String> {
     let read = |one: &CertificateDer<'_>| {
         let (_, parsed) = x509_parser::parse_x509_certificate(one)
-            .map_err(|error| format!("a certificate cannot be read: {error}"))?;
+            .map_err(|error| format!("cannot parse a certificate: {error}"))?;
         Ok::<_, String>((parsed.subject().as_raw().to_vec(), parsed.issuer().as_raw().to_vec()))
     };
     let names = chain.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     match names.windows(2).position(|two| two[0].1 != two[1].0) {
         None => Ok(()),
         Some(at) => Err(format!(
-            "certificate {} is not of who signed certificate {}: the machine's own comes first, then who signed it, and so on",
+            "certificate {} is not the issuer of certificate {}: put the server certificate first, \
+             followed by its issuer, and so on",
             at + 2,
             at + 1
         )),
     }
 }
 
-/// Reads chain and key in any order (PEM); the first certificate is the key's.
+/// Parses a chain and its key from PEM, in either order. The first certificate must match the key.
 ///
 /// # Errors
-/// What is wrong with them, and what to do.
+/// If the chain or the key is invalid, or they do not match. The message says how to fix it.
 pub fn parse(pem: &[u8]) -> Result<Pair, String> {
     if pem.len() > LONGEST {
-        return Err(format!("certificate and key have at most {LONGEST} bytes"));
+        return Err(format!("the certificate and key can be at most {LONGEST} bytes"));
     }
     if count(pem, b"ENCRYPTED") > 0 {
         return Err(
-            "its key is encrypted; take the password off first: openssl pkey -in KEY -out OPEN".to_owned()
+            "the private key is encrypted; remove its password first: openssl pkey -in KEY -out \
+             PLAIN_KEY".to_owned()
         );
     }
     let chain: Vec<CertificateDer<'static>> =
         CertificateDer::pem_slice_iter(pem)
             .collect::<Result<_, _>>()
-            .map_err(|error| format!("a certificate cannot be read: {error}"))?;
+            .map_err(|error| format!("cannot parse a certificate: {error}"))?;
     let begun = count(pem, b"-----BEGIN CERTIFICATE-----");
     if begun != chain.len() {
         return Err(format!(
-            "of {begun} certificates {} can be read: each line -----BEGIN…----- and -----END…----- stands alone",
+            "only {} of {begun} certificates can be parsed: each -----BEGIN…----- and -----END…----- \
+             marker must be on its own line",
             chain.len()
         ));
     }
     let Some(first) = chain.first() else {
-        return Err("there is no certificate in it: a line -----BEGIN CERTIFICATE----- is missing".to_owned());
+        return Err("no certificate found: the line -----BEGIN CERTIFICATE----- is missing".to_owned());
     };
     if chain.len() > CHAIN {
-        return Err(format!("{} certificates: a chain has at most {CHAIN}", chain.len()));
+        return Err(format!("found {} certificates, but a chain can have at most {CHAIN}", chain.len()));
     }
     let facts = Facts::of(first)?;
     let keys: Vec<PrivateKeyDer<'static>> = PrivateKeyDer::pem_slice_iter(pem)
         .collect::<Result<_, _>>()
-        .map_err(|error| format!("the key cannot be read: {error}"))?;
+        .map_err(|error| format!("cannot parse the private key: {error}"))?;
     let key = match <[PrivateKeyDer<'static>; 1]>::try_from(keys) {
         Ok([key]) => key,
         Err(keys) if keys.is_empty() => {
-            return Err("there is no key in it: a line -----BEGIN PRIVATE KEY----- is missing".to_owned());
+            return Err("no private key found: the line -----BEGIN PRIVATE KEY----- is missing".to_owned());
         }
-        Err(keys) => return Err(format!("{} keys: give the one of the first certificate", keys.len())),
+        Err(keys) => return Err(format!("found {} keys: include only the key of the first certificate", keys.len())),
     };
     let provider = default_provider();
     match CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider) {
         Ok(_) if facts.names.is_empty() => {
-            Err("the certificate names no host and no address (subject alternative names)".to_owned())
+            Err("the certificate has no host names or IP addresses (subject alternative names)".to_owned())
         }
         Ok(both) => follows(&chain).map(|()| Pair { key: Arc::new(both), facts, chain: written(&chain) }),
         Err(rustls::Error::InconsistentKeys(_)) => {
@@ -179,13 +185,13 @@ pub fn parse(pem: &[u8]) -> Result<Pair, String> {
                 .any(|one| CertifiedKey::from_der(vec![one.clone()], key.clone_key(), &provider).is_ok());
             Err(match other {
                 true => {
-                    "the machine's own certificate has to be the first one, those that signed it behind it"
+                    "the server certificate must come first, followed by its issuers"
                 }
-                false => "the key is another one than the certificate's",
+                false => "the private key does not match the certificate",
             }
             .to_owned())
         }
-        Err(error) => Err(format!("key and certificate cannot be used: {error}")),
+        Err(error) => Err(format!("cannot use the key and certificate: {error}")),
     }
 }
 
@@ -193,25 +199,26 @@ fn count(text: &[u8], part: &[u8]) -> usize {
     text.windows(part.len()).filter(|window| *window == part).count()
 }
 
-/// What may be taken now.
+/// Validates a chain and key for installation at `now_s`.
 ///
 /// # Errors
-/// As [`parse`]; its dates.
+/// The same as for [`parse`], or if the certificate has expired or is not valid yet.
 pub fn check(pem: &[u8], now_s: i64) -> Result<Facts, String> {
     let Pair { facts, .. } = parse(pem)?;
     if facts.ends <= now_s {
-        return Err("the certificate has expired: get a new one".to_owned());
+        return Err("the certificate has expired: obtain a new one".to_owned());
     }
     if facts.begins > now_s {
-        return Err("the certificate begins later: look at this machine's clock, or wait".to_owned());
+        return Err("the certificate is not valid yet: check this machine's clock, or wait".to_owned());
     }
     Ok(facts)
 }
 
-/// The file, as it may be.
+/// Reads the file without validating it. Reads at most one byte more than the maximum size, so that [`parse`]
+/// rejects a larger file.
 ///
 /// # Errors
-/// The disk's; it is too long.
+/// If the file cannot be read.
 pub fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(LONGEST as u64 + 1).read_to_end(&mut bytes)?;
@@ -258,7 +265,7 @@ mod tests {
             assert_eq!((facts.begins, facts.ends), (1_577_836_800, 2_208_988_800));
             assert!(!facts.self_signed);
             assert_eq!(facts.ends_soon(NOW), None);
-            for (before, says) in [(20 * DAY_S + 5, "ends in 20 days"), (60, "in 0 days"), (-1, "has ended")]
+            for (before, says) in [(20 * DAY_S + 5, "expires in 20 days"), (60, "in 0 days"), (-1, "has expired")]
             {
                 assert!(facts.ends_soon(facts.ends - before).unwrap().contains(says), "{before}");
             }
@@ -279,17 +286,17 @@ mod tests {
 
     #[rstest]
     #[case::nothing(|_: &Made| String::new(), "no certificate")]
-    #[case::no_key(|m: &Made| m.certificate.clone(), "no key")]
-    #[case::others_key(|m: &Made| format!("{}{}", m.certificate, made(2040).key), "another one")]
-    #[case::order(|m: &Made| format!("{}{}{}", m.authority, m.certificate, m.key), "has to be the first")]
-    #[case::stranger(|m: &Made| format!("{}{}{}", m.certificate, made(2040).certificate, m.key), "is not of who signed")]
-    #[case::glued(|m: &Made| format!("{}{}{}", m.certificate.trim_end(), m.authority, m.key), "of 2 certificates 1 can")]
+    #[case::no_key(|m: &Made| m.certificate.clone(), "no private key")]
+    #[case::others_key(|m: &Made| format!("{}{}", m.certificate, made(2040).key), "does not match")]
+    #[case::order(|m: &Made| format!("{}{}{}", m.authority, m.certificate, m.key), "must come first")]
+    #[case::stranger(|m: &Made| format!("{}{}{}", m.certificate, made(2040).certificate, m.key), "is not the issuer")]
+    #[case::glued(|m: &Made| format!("{}{}{}", m.certificate.trim_end(), m.authority, m.key), "only 1 of 2 certificates")]
     #[case::two_keys(|m: &Made| format!("{}{}{}", m.certificate, m.key, m.key), "2 keys")]
     #[case::locked(|m: &Made| format!("{}-----BEGIN ENCRYPTED PRIVATE KEY-----", m.certificate), "password")]
     #[case::old(|_: &Made| { let m = made(2021); format!("{}{}", m.certificate, m.key) }, "expired")]
     #[case::long(|m: &Made| m.certificate.repeat(200), "at most")]
     #[case::many(|m: &Made| m.certificate.repeat(11), "at most 10")]
-    #[case::torn(|m: &Made| m.certificate.replace("MII", "!!!"), "cannot be read")]
+    #[case::torn(|m: &Made| m.certificate.replace("MII", "!!!"), "cannot parse")]
     fn what_is_wrong_is_said(#[case] text: fn(&Made) -> String, #[case] says: &str) {
         let error = check(text(&made(2040)).as_bytes(), NOW).unwrap_err();
         assert!(error.contains(says), "{error}");

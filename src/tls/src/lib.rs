@@ -1,7 +1,8 @@
-//! TLS as all processes of a node use it.
+//! TLS for all processes of a node.
 //!
-//! Towards agents, browsers and foreign servers certificates count ([`Shown`], [`client`]); between nodes only keys do
-//! ([`Verifier`]), the certificate around a key is made where it is needed.
+//! Connections with agents, browsers and external servers use certificates ([`CertResolver`], [`client`]).
+//! Connections between nodes rely only on keys ([`Verifier`]); the certificate that wraps a key is generated
+//! on demand.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -23,43 +24,43 @@ use rustls::pki_types::pem::PemObject;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Why TLS cannot be set up.
+/// An error in setting up TLS.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file.
+    /// A file is unreadable or invalid.
     #[error("cannot use {path} for TLS: {why}")]
     File {
-        /// Which.
+        /// Path of the file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the error.
         why: String,
     },
-    /// Key and certificate do not fit, or the library refuses them.
-    #[error("TLS set-up refused: {0}; check that key and certificate belong together")]
+    /// The key and certificate do not match, or rustls rejects them.
+    #[error("TLS setup failed: {0}; check that the key matches the certificate")]
     Rustls(#[from] rustls::Error),
 }
 
-/// A file that cannot be used.
+/// Creates the error for a file that cannot be used.
 #[must_use]
 pub fn file_error(path: &Path, why: &dyn std::fmt::Display) -> TlsError {
     TlsError::File { path: path.to_owned(), why: why.to_string() }
 }
 
-/// The library's cryptography, the same everywhere.
+/// Returns the cryptography provider that all TLS connections use.
 #[must_use]
 pub fn crypto() -> Arc<CryptoProvider> {
     Arc::new(provider::default_provider())
 }
 
-/// All certificates of a file (PEM).
+/// Reads all certificates from a PEM file.
 ///
 /// # Errors
-/// It cannot be read.
+/// If the file cannot be read or parsed.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|error| file_error(path, &error))
 }
 
-/// SHA-256 of a certificate, as browsers show it: `4A:7F:…`.
+/// Returns the SHA-256 fingerprint of a certificate, formatted as browsers show it: `4A:7F:…`.
 #[must_use]
 pub fn fingerprint(certificate: &[u8]) -> String {
     let bytes: Vec<String> =

@@ -1,4 +1,5 @@
-//! Outgoing connections to other people's servers, with the cluster's private certificate authorities and HTTP proxy.
+//! Outgoing connections to external servers, with the cluster's private certificate authorities and HTTP
+//! proxy.
 
 use crate::trust::Trust;
 use reqwest::redirect::Policy;

@@ -1,4 +1,5 @@
-//! What a TLS port shows who connects: the certificate that the operator gave, or the machine's own.
+//! Selection of the certificate that a TLS port presents: the operator's custom certificate, or the machine's
+//! default one.
 
 use crate::given::{self, Facts, GIVEN, Pair};
 use crate::{TlsError, crypto, file_error};
@@ -15,14 +16,14 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How often the given file is looked at.
+/// Interval at which the custom certificate file is checked for changes.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Makes certificate and key (PEM, 0600) when one of them is missing: for this node's name, the loopback and the address
-/// listened on.
+/// Generates a self-signed certificate and key (PEM, mode 0600) if either is missing. It is valid for the
+/// node's name, loopback and the listen address.
 ///
 /// # Errors
-/// They cannot be made or written.
+/// If they cannot be generated or written.
 pub fn make(certificate: &Path, key: &Path, node: &str, listen: IpAddr) -> IoResult<()> {
     if certificate.is_file() && key.is_file() {
         return Ok(());
@@ -32,12 +33,13 @@ pub fn make(certificate: &Path, key: &Path, node: &str, listen: IpAddr) -> IoRes
     names.extend(Some(node.to_owned()).filter(|name| is_name && !name.is_empty()));
     names.extend(Some(listen.to_string()).filter(|ip| !listen.is_unspecified() && !names.contains(ip)));
     let made = rcgen::generate_simple_self_signed(names).map_err(Error::other)?;
-    // The key first: a certificate that is there has its key.
+    // Write the key first, so that a certificate never exists without its key.
     write_whole(key, made.signing_key.serialize_pem().as_bytes(), 0o600)?;
     write_whole(certificate, made.cert.pem().as_bytes(), 0o600)
 }
 
-/// What a port with these files shows, for who looks from outside; `None` while there is nothing.
+/// Returns the details of the certificate that a port with these files would present, for use by other
+/// processes. Returns `None` if there is no certificate yet.
 #[must_use]
 pub fn seen(certificate: &Path, given: &Path) -> Option<Facts> {
     let given = given::read(given).ok().and_then(|pem| given::parse(&pem).ok());
@@ -47,40 +49,41 @@ pub fn seen(certificate: &Path, given: &Path) -> Option<Facts> {
     }
 }
 
-/// Tells one file from its successor.
+/// Inode, modification time and size, which identify one version of a file.
 type Mark = (u64, i64, i64, u64);
 
 struct Now {
     mark: Option<Mark>,
     pair: Pair,
-    /// The operator's.
+    /// Whether the custom certificate is in use.
     given: bool,
-    /// Why the operator's file is not what is shown.
+    /// The reason why the custom certificate file is not in use.
     trouble: Option<String>,
-    /// That is the file's own fault.
+    /// Whether the error is in the file's content, rather than in accessing the file.
     broken: bool,
 }
 
-/// Follows the given file while the port is open.
+/// Resolves the server certificate, and reloads the custom certificate file while the port is open.
 pub struct Shown {
     own: Pair,
     given: Option<PathBuf>,
     now: RwLock<Now>,
-    /// One look or change at a time: a late look would undo what a newer one took.
+    /// Serializes reloads and changes, so that a slow reload cannot overwrite the result of a newer one.
     looking: Mutex<()>,
 }
 
 impl fmt::Debug for Shown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shown").field("given", &self.given).finish_non_exhaustive()
+        f.debug_struct("CertResolver").field("custom", &self.given).finish_non_exhaustive()
     }
 }
 
 impl Shown {
-    /// `certificate` and `key` (PEM): the machine's own. `given`: where the operator's is when there is one.
+    /// Loads the machine's default `certificate` and `key` (PEM). `custom` is the path of the custom
+    /// certificate file, which need not exist.
     ///
     /// # Errors
-    /// The machine's own cannot be used.
+    /// If the default certificate or key cannot be used.
     pub fn open(certificate: &Path, key: &Path, given: Option<PathBuf>) -> Result<Arc<Shown>, TlsError> {
         let mut pem = given::read(certificate).map_err(|error| file_error(certificate, &error))?;
         pem.push(b'\n');
@@ -92,7 +95,8 @@ impl Shown {
         Ok(shown)
     }
 
-    /// Takes what the given file holds by now. While it cannot be read or used, what was shown before is.
+    /// Reloads the custom certificate file if it has changed. While it is unreadable or invalid, the previous
+    /// certificate stays in use.
     pub fn look(&self) {
         let Some(path) = &self.given else { return };
         let _one = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
@@ -102,40 +106,40 @@ impl Shown {
             Err(error) => return self.fails(path, &error.to_string(), None),
         };
         if self.now().mark == mark {
-            // It could not be looked at for a while: nothing else was wrong.
+            // The file is unchanged. Clear a temporary access error, but keep an error in its content.
             let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
             now.trouble = now.trouble.take().filter(|_| now.broken);
             return;
         }
         let (pair, given) = match mark.map(|_| given::read(path)) {
             None => (self.own.clone(), false),
-            // Looked at again.
+            // Pass no stamp, so that the next reload retries.
             Some(Err(error)) => return self.fails(path, &error.to_string(), None),
             Some(Ok(pem)) => match given::parse(&pem) {
                 Ok(pair) => (pair, true),
                 Err(why) => return self.fails(path, &why, mark),
             },
         };
-        tracing::info!(sha256 = pair.facts.sha256, given, "certificate");
+        tracing::info!(sha256 = pair.facts.sha256, given, "loaded the certificate");
         *self.now.write().unwrap_or_else(PoisonError::into_inner) =
             Now { mark, pair, given, trouble: None, broken: false };
     }
 
-    /// `mark`: of a file that need not be looked at again.
+    /// Records a failed reload. `stamp` identifies an invalid file that need not be read again.
     fn fails(&self, path: &Path, why: &str, mark: Option<Mark>) {
         let mut now = self.now.write().unwrap_or_else(PoisonError::into_inner);
         now.broken = mark.is_some();
         now.mark = mark.or(now.mark);
         if now.trouble.as_deref() != Some(why) {
-            tracing::warn!(path = %path.display(), why, "the given certificate cannot be used; the one of before is shown");
+            tracing::warn!(path = %path.display(), why, "cannot use the custom certificate; keeping the previous one");
             now.trouble = Some(why.to_owned());
         }
     }
 
-    /// Keeps what [`given::check`] has passed, and shows it from now on.
+    /// Stores a certificate that has passed [`custom_cert::check`], and presents it from now on.
     ///
     /// # Errors
-    /// The disk's.
+    /// If the file cannot be written, or the port does not support a custom certificate.
     pub fn give(&self, pem: &[u8]) -> IoResult<()> {
         self.change(|path| {
             if let Some(folder) = path.parent() {
@@ -145,17 +149,17 @@ impl Shown {
         })
     }
 
-    /// Shows the machine's own again.
+    /// Removes the custom certificate and presents the default one again.
     ///
     /// # Errors
-    /// The disk's.
+    /// If the file cannot be removed, or the port does not support a custom certificate.
     pub fn take_back(&self) -> IoResult<()> {
         self.change(|path| if path.exists() { remove(path) } else { Ok(()) })
     }
 
     fn change(&self, work: impl FnOnce(&Path) -> IoResult<()>) -> IoResult<()> {
         let Some(path) = &self.given else {
-            return Err(Error::other("this port takes no other certificate"));
+            return Err(Error::other("this port does not support a custom certificate"));
         };
         let one = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
         work(path)?;
@@ -168,41 +172,41 @@ impl Shown {
         self.now.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks again and again until told to stop.
+    /// Reloads the custom certificate periodically until `stop` is cancelled.
     pub async fn follow(self: Arc<Shown>, stop: CancellationToken) {
         while stop.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
             let shown = self.clone();
-            // It reads a file.
+            // A reload does blocking file I/O.
             if tokio::task::spawn_blocking(move || shown.look()).await.is_err() {
                 return;
             }
         }
     }
 
-    /// What the certificate says that is shown now, and whether it is the operator's.
+    /// Returns the details of the current certificate, and whether it is the custom one.
     #[must_use]
     pub fn facts(&self) -> (Facts, bool) {
         let now = self.now();
         (now.pair.facts.clone(), now.given)
     }
 
-    /// Why the operator's file is not what is shown, where that is so.
+    /// Returns the reason why the custom certificate file is not in use, if there is one.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         self.now().trouble.clone()
     }
 
-    /// The certificates that are shown now, PEM.
+    /// Returns the current certificate chain as PEM.
     #[must_use]
     pub fn pem(&self) -> String {
         self.now().pair.chain.clone()
     }
 
-    /// For a port of TLS 1.2 and 1.3. `clients`: authorities (PEM) one of which must have signed a client's certificate;
-    /// without, clients need none.
+    /// Returns a server configuration for TLS 1.2 and 1.3. If `clients` is a PEM file of authorities, clients
+    /// must present a certificate issued by one of them; otherwise they need none.
     ///
     /// # Errors
-    /// The authorities cannot be read; the library's.
+    /// If the authorities cannot be read, or rustls rejects the configuration.
     pub fn server(
         self: &Arc<Shown>,
         clients: Option<&Path>,

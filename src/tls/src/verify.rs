@@ -1,4 +1,5 @@
-//! Verifiers that decide by the certificate that is shown and leave the proof of its key to the library.
+//! Verifiers that apply a custom check to the peer's certificate, and leave the proof of key possession to
+//! rustls.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -8,18 +9,18 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// Whether a peer with this certificate is the one that is meant.
+/// A check of whether a certificate belongs to the expected peer.
 type Decision = dyn Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync;
 
-/// Of either side. That the peer has the certificate's key is always proved; who signed it, its names and dates are not
-/// looked at.
+/// A certificate verifier for clients and servers. The peer must always prove possession of the certificate's
+/// key. The issuer, names and validity period are not checked.
 pub struct Verifier {
     decide: Box<Decision>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    /// Peers whose certificate passes.
+    /// Creates a verifier that accepts peers whose certificate passes `check`.
     pub fn by(
         decide: impl Fn(&CertificateDer<'_>) -> Result<(), Error> + Send + Sync + 'static,
     ) -> Arc<Verifier> {
@@ -27,13 +28,13 @@ impl Verifier {
         Arc::new(Verifier { decide: Box::new(decide), algorithms })
     }
 
-    /// Everybody.
+    /// Creates a verifier that accepts any certificate.
     #[must_use]
     pub fn any() -> Arc<Verifier> {
         Verifier::by(|_| Ok(()))
     }
 
-    /// Peers whose key has a pin ([`spki_pin`]) that passes.
+    /// Creates a verifier that accepts peers whose key pin ([`spki_pin`]) passes `check`.
     pub fn by_key(decide: impl Fn(&str) -> Result<(), Error> + Send + Sync + 'static) -> Arc<Verifier> {
         Verifier::by(move |certificate| {
             let pin = spki_pin(certificate)
@@ -49,7 +50,7 @@ impl std::fmt::Debug for Verifier {
     }
 }
 
-/// What both traits ask for in the same words: that the peer has the certificate's key.
+/// The methods that both verifier traits share: they verify that the peer holds the certificate's key.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
@@ -103,7 +104,8 @@ impl ClientCertVerifier for Verifier {
     signatures!();
 }
 
-/// Pin of a certificate: SHA-256 of its public key, hex. `None` when it cannot be read.
+/// Returns the pin of a certificate: the SHA-256 of its public key, in hex. Returns `None` if the certificate
+/// cannot be parsed.
 #[must_use]
 pub fn spki_pin(certificate: &[u8]) -> Option<String> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
@@ -111,10 +113,10 @@ pub fn spki_pin(certificate: &[u8]) -> Option<String> {
     Some(digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// A certificate that only carries a node's key: names and dates in it mean nothing between nodes.
+/// Creates a certificate that only wraps a node's key. Nodes ignore its names and validity period.
 ///
 /// # Errors
-/// When it cannot be signed.
+/// If the certificate cannot be signed.
 pub fn carrying(pair: &rcgen::KeyPair) -> Result<CertificateDer<'static>, rcgen::Error> {
     let mut parameters = rcgen::CertificateParams::new(vec!["elpis".to_owned()])?;
     parameters.not_after = rcgen::date_time_ymd(4096, 1, 1);

@@ -1,5 +1,5 @@
-//! A port of TLS whose certificate changes while it is open.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a test says what broke by panicking
+//! Replacing the certificate of a TLS port while the port is open.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // a panic fails the test
 
 use elpis_tls::{Shown, Verifier, client, fingerprint, given, seen};
 use rustls::ClientConfig;
@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
-/// What a client that takes anything is shown.
+/// Connects with `config` and returns the fingerprint of the certificate that the server presents.
 async fn shown(port: u16, config: Arc<ClientConfig>) -> std::io::Result<String> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let stream = TlsConnector::from(config).connect("localhost".try_into().unwrap(), stream).await?;
@@ -20,7 +20,7 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor) {
     while let Ok((stream, _)) = listener.accept().await {
         let acceptor = acceptor.clone();
         tokio::spawn(async move {
-            // A client that refuses the certificate ends it.
+            // The handshake fails if the client rejects the certificate.
             if let Ok(mut stream) = acceptor.accept(stream).await {
                 tokio::io::AsyncWriteExt::shutdown(&mut stream).await.ok();
             }
@@ -54,7 +54,7 @@ async fn what_is_given_is_shown_until_it_is_gone_and_nothing_broken_ever_is() {
     let becomes = async |wanted: &str| {
         let begin = std::time::Instant::now();
         while shown(number, any.clone()).await.unwrap() != wanted {
-            assert!(begin.elapsed().as_secs() < 20, "{wanted} is not shown: {port:?}");
+            assert!(begin.elapsed().as_secs() < 20, "the port does not present {wanted}: {port:?}");
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
@@ -65,12 +65,12 @@ async fn what_is_given_is_shown_until_it_is_gone_and_nothing_broken_ever_is() {
     assert!(
         port.facts().1 && port.pem().starts_with("-----BEGIN CERTIFICATE") && !port.pem().contains("KEY")
     );
-    // Who trusts it gets through, who does not is told.
+    // A client that trusts the certificate connects. Any other gets an error.
     let trusted = path("trusted.pem");
     std::fs::write(&trusted, port.pem()).unwrap();
     assert_eq!(shown(number, client::known_by(&trusted).unwrap()).await.unwrap(), print);
     assert!(shown(number, client::known_by(&certificate).unwrap()).await.is_err());
-    assert!(client::known_by(&key).unwrap_err().to_string().contains("no certificate"));
+    assert!(client::known_by(&key).unwrap_err().to_string().contains("no usable certificate"));
 
     let (second, print) = pair("localhost");
     write(&file, second.as_bytes());
@@ -78,10 +78,11 @@ async fn what_is_given_is_shown_until_it_is_gone_and_nothing_broken_ever_is() {
     write(&file, &second.as_bytes()[..second.len() / 2]);
     let begin = std::time::Instant::now();
     while port.trouble().is_none() {
-        assert!(begin.elapsed().as_secs() < 20, "half a file is not noticed");
+        assert!(begin.elapsed().as_secs() < 20, "the truncated file was not detected");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    // A process that starts now has nothing of before.
+    // The running port keeps the previous certificate, but a process that starts now falls back to the
+    // default one.
     assert_eq!(shown(number, any.clone()).await.unwrap(), print);
     assert_eq!(seen(&certificate, &file).unwrap().sha256, own.sha256);
     assert!(!Shown::open(&certificate, &key, Some(file.clone())).unwrap().facts().1);
@@ -94,7 +95,7 @@ async fn what_is_given_is_shown_until_it_is_gone_and_nothing_broken_ever_is() {
     follows.await.unwrap();
 }
 
-/// As the console does.
+/// Writes the file atomically, as the console does.
 fn write(path: &Path, body: &[u8]) {
     elpis_node_api::durable::write_whole(path, body, 0o640).unwrap();
 }

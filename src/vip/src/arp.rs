@@ -1,8 +1,8 @@
-//! ARP for IPv4 over Ethernet, as far as an address that moves needs it. PURE. RFC 826, RFC 5227.
+//! The subset of ARP for IPv4 over Ethernet that a virtual IP needs (RFC 826, RFC 5227). Pure.
 
 use std::net::Ipv4Addr;
 
-/// An Ethernet address.
+/// A MAC address.
 pub(crate) type Mac = [u8; 6];
 
 const LENGTH: usize = 42;
@@ -10,12 +10,12 @@ const ALL: Mac = [0xFF; 6];
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
 
-/// Who has this address? Asked in nobody's name, so that nobody's table changes.
+/// Builds an ARP probe for the address. Its sender IP address is 0.0.0.0, so it changes no ARP cache.
 pub(crate) fn question(mac: Mac, address: Ipv4Addr) -> [u8; LENGTH] {
     frame(REQUEST, mac, Ipv4Addr::UNSPECIFIED, [0; 6], address)
 }
 
-/// "I have this address", both ways that tables learn it.
+/// Builds gratuitous ARP for the address, as both a request and a reply, because hosts learn from either.
 pub(crate) fn announcements(mac: Mac, address: Ipv4Addr) -> [[u8; LENGTH]; 2] {
     [frame(REQUEST, mac, address, [0; 6], address), frame(REPLY, mac, address, ALL, address)]
 }
@@ -24,7 +24,7 @@ fn frame(operation: u8, mac: Mac, sender: Ipv4Addr, target_mac: Mac, target: Ipv
     let mut frame = [0; LENGTH];
     frame[..6].copy_from_slice(&ALL);
     frame[6..12].copy_from_slice(&mac);
-    // Ethertype ARP; Ethernet and IPv4, with the lengths of their addresses.
+    // EtherType ARP, then the hardware and protocol types (Ethernet, IPv4) and their address lengths.
     frame[12..21].copy_from_slice(&[0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0]);
     frame[21] = operation;
     frame[22..28].copy_from_slice(&mac);
@@ -34,7 +34,8 @@ fn frame(operation: u8, mac: Mac, sender: Ipv4Addr, target_mac: Mac, target: Ipv
     frame
 }
 
-/// Who says, in any ARP packet, to have which address.
+/// Returns the IP and MAC address that the sender of an ARP packet claims. Returns `None` for probes and
+/// other frames.
 pub(crate) fn claim(frame: &[u8]) -> Option<(Ipv4Addr, Mac)> {
     let frame: &[u8; LENGTH] = frame.get(..LENGTH)?.try_into().ok()?;
     let (mac, [a, b, c, d]): (Mac, [u8; 4]) =
@@ -61,8 +62,8 @@ mod tests {
         assert_eq!(question[38..], ADDRESS.octets());
         let mut other = announcements(MAC, ADDRESS)[0];
         other[13] = 0;
-        assert_eq!(claim(&other), None, "no ARP");
-        assert_eq!(claim(&other[..41]), None, "cut off");
+        assert_eq!(claim(&other), None, "not an ARP frame");
+        assert_eq!(claim(&other[..41]), None, "truncated frame");
         assert_eq!(claim(&[]), None);
     }
 }

@@ -1,44 +1,51 @@
-//! When an address is asked for, held, announced and let go. PURE; times in milliseconds of any one clock.
+//! The state machine that decides when a virtual IP is probed, assigned, announced and released. Pure. Times
+//! are in milliseconds of any one clock.
 
 use crate::arp::Mac;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// Questions before an address is taken: at once and so much later; nobody has answered when the last time is over.
+/// Times of the ARP probes before an address is assigned, in milliseconds. The address is free if there is no
+/// reply within `PROBE_WINDOW_MS`.
 const ASK_MS: [i64; 2] = [0, 60];
 const QUIET_MS: i64 = 120;
-/// Somebody answered: asked again after this.
+/// Interval between rounds of probes while another machine replies, in milliseconds.
 const AGAIN_MS: i64 = 250;
-/// Somebody answers for longer than a dead holder's kernel does: an operator should know.
+/// Time after which a conflict is reported to the operator, in milliseconds. It is longer than a dead
+/// holder's kernel keeps replying.
 const FOREIGN_MS: i64 = 5_000;
-/// A held address is prolonged so often; the kernel would let it go after [`crate::kernel::LIFETIME_S`].
+/// Interval at which an assigned address is refreshed, in milliseconds. Otherwise the kernel removes it after
+/// [`crate::netlink::LIFETIME_S`].
 const PROLONG_MS: i64 = 500;
-/// Announcements after it is held; then every half a minute: tables that an old holder has spoiled are set right.
+/// Times of the announcements after an address is assigned, in milliseconds. They then repeat every 30 s, to
+/// repair ARP caches that a previous holder has overwritten.
 const ANNOUNCE_MS: [i64; 13] =
     [0, 50, 200, 500, 1_000, 2_000, 3_000, 4_000, 5_000, 6_000, 7_000, 8_000, 10_000];
 const ANNOUNCE_LATER_MS: i64 = 30_000;
-/// A claim of somebody else is answered so often: two that answer each other at once never end.
+/// Minimum interval between defenses against another machine's claim, in milliseconds. Two machines that
+/// replied immediately would never stop.
 const DEFEND_MS: i64 = 2_000;
-/// What cannot be done is tried again after this.
+/// Delay before a failed action is retried, in milliseconds.
 const FAILED_MS: i64 = 1_000;
 
-/// What is to be done.
+/// An action for the caller to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Act {
-    /// Ask the wire who has it.
+    /// Send an ARP probe for the address.
     Ask(Ipv4Addr),
-    /// Have the kernel hold it, or hold it for longer; [`Keeper::held`] says that it does.
+    /// Add the address to the interface, or refresh its lifetime. Confirm success with
+    /// [`VipManager::confirm_assigned`].
     Hold(Ipv4Addr),
-    /// Tell the wire.
+    /// Send gratuitous ARP for the address.
     Announce(Ipv4Addr),
     LetGo(Ipv4Addr),
-    /// Tell the operator.
+    /// Report a warning to the operator.
     Say(String),
 }
 
 #[derive(Clone, Debug)]
 enum Stand {
-    /// Nobody may answer before it is taken.
+    /// The address is being probed. It is assigned only if no machine replies.
     Asks {
         since: i64,
         asked: usize,
@@ -46,7 +53,7 @@ enum Stand {
         first: i64,
         said: bool,
     },
-    /// The kernel was told.
+    /// The assignment was requested from the kernel and is not confirmed yet.
     Takes,
     Holds {
         since: i64,
@@ -55,28 +62,29 @@ enum Stand {
         last: i64,
         rival: Option<i64>,
     },
-    /// It did not work.
+    /// Probing or assigning failed.
     Failed {
         since: i64,
     },
 }
 
-/// The addresses of this node.
+/// The state of this node's virtual IPs.
 #[derive(Debug, Default)]
 pub(crate) struct Keeper {
     now: i64,
     stands: BTreeMap<Ipv4Addr, Stand>,
-    /// Why an address could not be held, until it is.
+    /// The last error of each address, kept until the address is assigned.
     failures: BTreeMap<Ipv4Addr, String>,
 }
 
 impl Keeper {
-    /// It neither holds nor wants an address.
+    /// Returns whether no address is held or desired.
     pub(crate) fn rests(&self) -> bool {
         self.stands.is_empty()
     }
 
-    /// `wanted`: what this node has to hold now, nothing without a lease. `heard`: who else claims what.
+    /// Advances to `now` and returns the actions to execute. `desired` are the addresses that this node must
+    /// hold, which is none without a lease. `claims` are the ARP claims of other machines.
     pub(crate) fn step(
         &mut self,
         now: i64,
@@ -87,7 +95,7 @@ impl Keeper {
         let mut acts = Vec::new();
         self.stands.retain(|address, stand| {
             let stays = wanted.contains(address);
-            // Whatever failed: the kernel may hold it all the same.
+            // Release even after a failure, because the kernel may still hold the address.
             if !stays && !matches!(stand, Stand::Asks { .. }) {
                 acts.push(Act::LetGo(*address));
             }
@@ -102,7 +110,7 @@ impl Keeper {
         acts
     }
 
-    /// The kernel holds it.
+    /// Records that the kernel has assigned or refreshed the address.
     pub(crate) fn held(&mut self, address: Ipv4Addr) {
         let now = self.now;
         self.failures.remove(&address);
@@ -115,16 +123,18 @@ impl Keeper {
         }
     }
 
-    /// It could not be asked for or held; what an operator should hear of it.
+    /// Records that the address could not be probed or assigned. Returns a message for the operator, unless
+    /// the error is a repeat.
     pub(crate) fn failed(&mut self, address: Ipv4Addr, why: &str) -> Option<String> {
         let now = self.now;
         *self.stands.get_mut(&address)? = Stand::Failed { since: now };
         let before = self.failures.insert(address, why.to_owned());
         (before.as_deref() != Some(why))
-            .then(|| format!("virtual address {address} cannot be held here: {why}"))
+            .then(|| format!("cannot assign virtual IP {address} to this node: {why}"))
     }
 
-    /// Why this node does not hold what it should, by its own fault; empty = it does.
+    /// Returns the first local error that keeps this node from holding an address, or an empty string if
+    /// there is none.
     pub(crate) fn trouble(&self) -> String {
         let first = self.failures.first_key_value();
         first.map_or_else(String::new, |(address, why)| format!("{address}: {why}"))
@@ -145,8 +155,8 @@ impl Stand {
                     if now - *first >= FOREIGN_MS && !*said {
                         *said = true;
                         acts.push(Act::Say(format!(
-                            "virtual address {address} is in use by a machine that this cluster does not know ({}): it \
-                             is not taken before that one gives it up",
+                            "virtual IP {address} is in use by a machine outside this cluster ({}); it \
+                             will not be assigned until that machine releases it",
                             text(mac)
                         )));
                     }
@@ -184,14 +194,15 @@ impl Stand {
                 {
                     *rival = Some(now);
                     acts.push(Act::Say(format!(
-                        "virtual address {address}, held here, is claimed by another machine too ({})",
+                        "virtual IP {address} is assigned to this node, but another machine ({}) also \
+                         claims it",
                         text(mac)
                     )));
                 }
             }
             Stand::Failed { since } => {
                 if now - *since >= FAILED_MS {
-                    // Somebody else may have it by now.
+                    // Probe again, because another machine may have taken the address by now.
                     *self = asks(now, now, false);
                     self.step(now, address, None, acts);
                 }
@@ -211,7 +222,8 @@ mod tests {
     const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 50);
     const OTHER: Mac = [2, 0, 0, 0, 0, 9];
 
-    /// Steps every 10 ms to this time; acts with their times. The kernel does what it is told.
+    /// Steps from `from` to `to` in 10 ms increments and returns the actions with their times. Every
+    /// assignment succeeds.
     fn go(keeper: &mut Keeper, from: i64, to: i64, wanted: bool, claimed: bool) -> Vec<(i64, Act)> {
         let wanted: BTreeSet<Ipv4Addr> = wanted.then_some(ADDRESS).into_iter().collect();
         let heard: Vec<(Ipv4Addr, Mac)> = claimed.then_some((ADDRESS, OTHER)).into_iter().collect();
@@ -240,7 +252,7 @@ mod tests {
         assert_eq!(times(&acts, &Act::Hold(ADDRESS)), [120, 620, 1120, 1620]);
         assert_eq!(times(&acts, &Act::Announce(ADDRESS)), [130, 170, 320, 620, 1120]);
         let later = go(&mut keeper, 2_000, 75_000, true, false);
-        assert_eq!(times(&later, &Act::Announce(ADDRESS)).len(), 10, "then every half a minute");
+        assert_eq!(times(&later, &Act::Announce(ADDRESS)).len(), 10, "announcements then repeat every 30 s");
         assert_eq!(go(&mut keeper, 75_000, 75_010, false, false), [(75_000, Act::LetGo(ADDRESS))]);
         assert!(keeper.rests());
     }
@@ -251,11 +263,11 @@ mod tests {
         let acts = go(&mut keeper, 0, 2_000, true, true);
         assert!(times(&acts, &Act::Hold(ADDRESS)).is_empty(), "{acts:?}");
         assert!(acts.iter().all(|(_, act)| *act == Act::Ask(ADDRESS)), "{acts:?}");
-        // The old holder's kernel has let it go.
+        // The previous holder's kernel has released the address.
         let acts = go(&mut keeper, 2_000, 3_000, true, false);
         let taken = times(&acts, &Act::Hold(ADDRESS))[0];
         assert!(taken <= 2_000 + AGAIN_MS + QUIET_MS + 10, "{taken}");
-        // A foreign machine does not: said once.
+        // A foreign machine never releases it, which is reported once.
         let mut keeper = Keeper::default();
         let acts = go(&mut keeper, 0, 60_000, true, true);
         let said = acts.iter().filter(|(_, act)| matches!(act, Act::Say(_))).count();
@@ -284,7 +296,7 @@ mod tests {
         let acts = go(&mut keeper, 2_000, 2_200, true, false);
         assert_eq!(times(&acts, &Act::Hold(ADDRESS)), [2_120], "{acts:?}");
         assert_eq!(keeper.trouble(), "");
-        // One that failed to be prolonged may be there: it is let go all the same.
+        // An address whose refresh failed may still be assigned, so it is released anyway.
         keeper.failed(ADDRESS, "no answer");
         assert_eq!(keeper.step(2_300, &BTreeSet::new(), &[]), [Act::LetGo(ADDRESS)]);
     }

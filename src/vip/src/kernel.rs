@@ -1,4 +1,4 @@
-//! Addresses of this machine's interfaces, by netlink.
+//! Adds and removes addresses on this machine's interfaces through netlink.
 
 use crate::{AddressError, wire};
 use futures_util::TryStreamExt;
@@ -9,11 +9,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The kernel lets an address go so long after it was prolonged last.
+/// Time after the last refresh at which the kernel removes an address, in seconds.
 pub(crate) const LIFETIME_S: u32 = 2;
-/// Bits of a network that holds nothing else.
+/// Prefix length of a single host address.
 const ALONE: u8 = 32;
-/// Netlink answers at once, or something is wrong.
+/// Timeout for a netlink request. Netlink responds immediately unless something is wrong.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Kernel {
@@ -21,7 +21,7 @@ pub(crate) struct Kernel {
 }
 
 impl Kernel {
-    /// The connection lives as long as the process.
+    /// Opens the netlink connection, which lives as long as the process.
     pub(crate) fn open() -> std::result::Result<Kernel, AddressError> {
         let (connection, handle, _) =
             new_connection().map_err(|error| AddressError::Open("netlink", error))?;
@@ -29,7 +29,7 @@ impl Kernel {
         Ok(Kernel { handle })
     }
 
-    /// Holds it, alone in its network, for [`LIFETIME_S`] from now.
+    /// Adds or refreshes the address as a /32, with a lifetime of [`LIFETIME_S`] from now.
     pub(crate) async fn hold(&self, address: Ipv4Addr) -> Result<()> {
         let place = wire::place(address)?;
         let mut request = self.handle.address().add(place.index, IpAddr::V4(address), ALONE).replace();
@@ -39,9 +39,10 @@ impl Kernel {
         timed(request.execute()).await
     }
 
-    /// It is gone when this returns, on whatever interface it was.
+    /// Removes the address from every interface that has it.
     pub(crate) async fn let_go(&self, address: Ipv4Addr) -> Result<()> {
-        // Only what was added here: the same address with its network would be the machine's own.
+        // Remove only a /32, as added here. The same address with a network prefix would be the machine's
+        // own.
         let all = self.handle.address().get().set_address_filter(IpAddr::V4(address));
         let all = all.set_prefix_length_filter(ALONE).execute();
         let found: Vec<AddressMessage> = timed(all.try_collect()).await?;
@@ -54,7 +55,7 @@ impl Kernel {
 
 async fn timed<T>(work: impl Future<Output = std::result::Result<T, rtnetlink::Error>>) -> Result<T> {
     let done = timeout(PATIENCE, work).await;
-    done.map_err(|_| Error::other("the kernel does not answer"))?.map_err(|error| match error {
+    done.map_err(|_| Error::other("the netlink request timed out"))?.map_err(|error| match error {
         rtnetlink::Error::NetlinkError(message) => Error::other(message.to_io().to_string()),
         other => Error::other(other.to_string()),
     })

@@ -1,14 +1,15 @@
-//! Virtual addresses: those that the cluster gave to this node are on one of its interfaces for as long as its lease
-//! runs, and nowhere else.
+//! The VIP manager. The virtual IPs that the cluster assigns to this node are on one of its interfaces while
+//! its lease is valid, and nowhere else.
 //!
 //! ```text
-//! map: who holds which ─┐                        ┌─► kernel: add, prolong, remove (netlink)
-//! lease: until when ────┼─► Keeper (pure): acts ─┤
-//! who else answers ─────┘                        └─► wire: ask, announce (ARP)
+//! map: assignments ──┐                               ┌─► netlink: add, refresh, remove
+//! lease: validity ───┼─► VipManager (pure): actions ─┤
+//! ARP: other claims ─┘                               └─► ARP: probe, announce
 //! ```
 //!
-//! The kernel itself lets an address go two seconds after it was prolonged last: a keeper that is killed or hangs holds
-//! nothing. A new holder first asks the wire who answers, and waits until nobody does; then it tells everybody.
+//! The kernel removes an address two seconds after its last refresh, so a VIP manager that is killed or hangs
+//! holds no address. A new holder first sends ARP probes until no machine replies, and then announces the
+//! address.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -28,38 +29,40 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use wire::Wire;
 
-/// How often it looks while it holds or wants an address, and while it does not.
+/// Polling intervals: while an address is held or desired, and while idle.
 const BUSY: Duration = Duration::from_millis(50);
 const CALM: Duration = Duration::from_secs(2);
 
-/// Why there is no keeper.
+/// An error that stops the VIP manager.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    /// The node agent.
+    /// The connection to the node daemon failed or was superseded.
     #[error(transparent)]
     Link(#[from] LinkError),
-    /// What it works with.
-    #[error("cannot open {0}: {1}; an address-keeper needs the capabilities CAP_NET_ADMIN and CAP_NET_RAW")]
+    /// The netlink or ARP socket cannot be opened.
+    #[error("cannot open {0}: {1}; the VIP manager (address-keeper) needs the capabilities CAP_NET_ADMIN and \
+     CAP_NET_RAW")]
     Open(&'static str, std::io::Error),
 }
 
-/// Holds what the cluster gives to this node until told to stop; lets all of it go then.
+/// Holds the virtual IPs that the cluster assigns to this node until `stop` is cancelled, and then releases
+/// them all.
 ///
 /// # Errors
-/// Without the right to set addresses, and when another process takes its place.
+/// If the process lacks the capabilities to manage addresses, or another process supersedes it.
 pub async fn run(socket: &Path, stop: CancellationToken) -> Result<(), AddressError> {
     let Some(link) = stop.run_until_cancelled(Link::connect(socket, Role::AddressKeeper)).await else {
         return Ok(());
     };
     let link = link?;
     let kernel = Kernel::open()?;
-    let wire = Wire::open().map_err(|error| AddressError::Open("a socket for ARP", error))?;
+    let wire = Wire::open().map_err(|error| AddressError::Open("an ARP socket", error))?;
     let mut keeper = Keeper::default();
     let progress = link.progress();
     progress.expect_bumps(Duration::from_secs(5));
     let (begin, mut maps) = (Instant::now(), link.map());
     let me = link.welcome().node;
-    tracing::info!("address-keeper is ready");
+    tracing::info!("VIP manager is ready");
     let superseded = loop {
         progress.bump();
         let map = maps.borrow_and_update().clone();
@@ -69,7 +72,7 @@ pub async fn run(socket: &Path, stop: CancellationToken) -> Result<(), AddressEr
             false => BTreeSet::new(),
         };
         let now_ms = i64::try_from(begin.elapsed().as_millis()).unwrap_or(i64::MAX);
-        // What was said before anybody asked is no answer.
+        // Discard claims that arrived before probing began: they are not replies.
         let heard = match (keeper.rests(), wanted.is_empty()) {
             (true, true) => Vec::new(),
             (true, false) => {
@@ -93,14 +96,14 @@ pub async fn run(socket: &Path, stop: CancellationToken) -> Result<(), AddressEr
     carry_out(acts, &mut keeper, &kernel, &wire, &link).await;
     match superseded {
         true => {
-            Err(LinkError::Superseded("another process registered as this node's address-keeper".into())
+            Err(LinkError::Superseded("another process registered as this node's VIP manager".into())
                 .into())
         }
         false => Ok(()),
     }
 }
 
-/// An act that fails is tried again by the keeper, and said once.
+/// Executes the actions. The manager retries a failed probe or assignment, and each error is reported once.
 async fn carry_out(acts: Vec<Act>, keeper: &mut Keeper, kernel: &Kernel, wire: &Wire, link: &Link) {
     for act in acts {
         let done = match &act {
@@ -111,7 +114,7 @@ async fn carry_out(acts: Vec<Act>, keeper: &mut Keeper, kernel: &Kernel, wire: &
             Act::Say(text) => {
                 tracing::warn!("{text}");
                 if let Err(error) = link.report_event("address", text).await {
-                    tracing::debug!(%error, "the node agent does not hear it");
+                    tracing::debug!(%error, "cannot report the event to the node daemon");
                 }
                 Ok(())
             }
@@ -124,7 +127,7 @@ async fn carry_out(acts: Vec<Act>, keeper: &mut Keeper, kernel: &Kernel, wire: &
                     let _ = link.report_event("address", &text).await;
                 }
             }
-            (Err(error), _) => tracing::debug!(%error, ?act, "not done"),
+            (Err(error), _) => tracing::debug!(%error, ?act, "the action failed"),
             (Ok(()), _) => {}
         }
     }

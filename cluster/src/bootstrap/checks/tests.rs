@@ -62,7 +62,7 @@ fn everything_wrong_is_said_at_once() {
     let reasons = judge(&bad, "key9", 0, Some("cannot be reached"));
     let wanted = [
         "own port taken",
-        "was used",
+        "already used",
         "name n2",
         "address 10.0.0.2:2",
         "301 s ahead",
@@ -71,7 +71,7 @@ fn everything_wrong_is_said_at_once() {
     ];
     assert_eq!(reasons.len(), wanted.len(), "{reasons:?}");
     for (reason, wanted) in reasons.iter().zip(wanted) {
-        assert!(reason.contains(wanted), "{reason:?} lacks {wanted:?}");
+        assert!(reason.contains(wanted), "{reason:?} does not contain {wanted:?}");
     }
 }
 
@@ -88,14 +88,14 @@ fn a_program_that_could_not_read_the_log_stays_out() {
         leader: true,
     };
     let mut state = state();
-    assert_eq!(reasons(&state, &found), Vec::<String>::new(), "nothing was written yet");
+    assert_eq!(reasons(&state, &found), Vec::<String>::new(), "the log has no entry yet that an old version cannot read");
     state.roles.step = 1;
     let said = reasons(&state, &found);
-    assert!(said.len() == 1 && said[0].contains("too old to know the roles"), "{said:?}");
+    assert!(said.len() == 1 && said[0].contains("too old to support node roles"), "{said:?}");
     state.roles.step = 0;
     state.history = Some(History { group: Group::new(2), rests: true });
     let said = reasons(&state, &found);
-    assert!(said.len() == 1 && said[0].contains("too old to know the history database"), "{said:?}");
+    assert!(said.len() == 1 && said[0].contains("too old to support the history database"), "{said:?}");
 }
 
 #[test]
@@ -118,8 +118,8 @@ fn odd_names_and_addresses_are_refused() {
 fn a_node_that_lost_the_answer_may_ask_again_and_no_other() {
     let same = Request { name: "n2".to_owned(), address: "10.0.0.2:1".to_owned(), ..request() };
     assert_eq!(judge(&same, "key2", 0, None), Vec::<String>::new());
-    assert!(!judge(&same, "key9", 0, None).is_empty(), "another key");
-    assert!(!judge(&request(), "key2", 0, None).is_empty(), "another name");
+    assert!(!judge(&same, "key9", 0, None).is_empty(), "a different key is not a retry");
+    assert!(!judge(&request(), "key2", 0, None).is_empty(), "a different name and address are not a retry");
 }
 
 #[test]
@@ -143,12 +143,12 @@ fn a_place_is_taken_with_name_and_addresses_once_its_node_is_dead() {
         state.apply(3, &command).unwrap();
     }
     assert_eq!(judge(&state, "key9"), Vec::<String>::new());
-    assert_eq!(judge(&state, "key2").len(), 1, "with a key of its own");
+    assert_eq!(judge(&state, "key2").len(), 1, "a replacement needs its own key");
     state.apply(3, &Command::Database(crate::database::Entry::Formed { primary: 2 })).unwrap();
-    assert!(judge(&state, "key9")[0].contains("still the database's primary"));
+    assert!(judge(&state, "key9")[0].contains("still the database primary"));
     state.group = None;
     state.apply(4, &Command::NodeUp { node: 2, session: 2 }).unwrap();
-    assert!(judge(&state, "key9")[0].contains("n2 lives"));
+    assert!(judge(&state, "key9")[0].contains("n2 is up"));
     state.apply(5, &Command::Remove { node: 2 }).unwrap();
-    assert!(judge(&state, "key9")[0].contains("no member any more"));
+    assert!(judge(&state, "key9")[0].contains("no longer a member"));
 }

@@ -1,8 +1,8 @@
-//! One connection to a member, and its questions one after the other.
+//! One connection to a member, which carries one request at a time.
 //!
-//! Making a connection, and waiting for an answer, go on for a while when the question that wanted them is given up. Where
-//! network or processors are slower than a question may take, each would else be left for a new connection, whose
-//! handshakes cost both sides more than the answers: they would never speak again.
+//! Connecting and waiting for a response continue for a while after the request is cancelled. Otherwise, if
+//! the network or CPU is slower than the request timeout, every request would open a new connection. Those
+//! handshakes cost both sides more than the responses do, so the nodes would never communicate again.
 
 use crate::network::{FRAME_MAX, Kind, NetError, read_frame, write_frame};
 use std::future::Future;
@@ -18,13 +18,13 @@ pub(super) enum Link<S> {
     #[default]
     None,
     Making(JoinHandle<Result<S, NetError>>),
-    /// It was asked something; the end is the connection, where that is still of use.
+    /// A request was sent. The task returns the connection if it is still usable.
     Asked(JoinHandle<Option<S>>),
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Link<S> {
-    /// Asks over the connection that there is, else over a new one. May be given up at any time: `late` is how much longer
-    /// the answer is then waited for.
+    /// Sends a request over the existing connection, or over a new one. Cancel-safe: after a cancellation,
+    /// the response is still awaited for `grace`.
     pub(super) async fn ask<M>(
         &mut self,
         node: u64,
@@ -39,8 +39,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Link<S> {
         if let Some(stream) = self.kept().await {
             match self.over(stream, kind, body, late).await {
                 Ok(answer) => return Ok(answer),
-                // The member restarted, most likely. Asking again is harmless for every kind on a kept lane.
-                Err(error) => tracing::debug!(node, %error, "connection ended, making a new one"),
+                // The member has probably restarted. Every request type on a persistent connection is safe to
+                // retry.
+                Err(error) => tracing::debug!(node, %error, "connection closed; reconnecting"),
             }
         }
         if !matches!(self, Link::Making(_)) {
@@ -54,7 +55,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Link<S> {
         answer.map_err(|e| NetError::Unreachable { node, address: String::new(), why: e.to_string() })
     }
 
-    /// The connection that was asked over before, once its answer is there.
+    /// Returns the connection of the previous request, once its response has arrived.
     async fn kept(&mut self) -> Option<S> {
         let Link::Asked(before) = self else { return None };
         let stream = before.await.ok().flatten();
@@ -66,7 +67,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Link<S> {
         let (mut tell, told) = oneshot::channel();
         let body = body.to_vec();
         *self = Link::Asked(tokio::spawn(async move {
-            // Nobody waits any more: the answer may still come, and the connection is then as good as before.
+            // The caller has cancelled. If the response still arrives in time, the connection can be reused.
             let given_up = async {
                 tell.closed().await;
                 tokio::time::sleep(late).await;
@@ -76,15 +77,15 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Link<S> {
                 () = given_up => return None,
             };
             let good = answer.is_ok();
-            // Whoever gave it up does not want it.
+            // The send fails only if the caller has cancelled and no longer needs the response.
             let _ = tell.send(answer);
             good.then_some(stream)
         }));
-        told.await.unwrap_or_else(|_| Err(std::io::Error::other("the question ended")))
+        told.await.unwrap_or_else(|_| Err(std::io::Error::other("the request was aborted")))
     }
 }
 
-/// One question and its answer.
+/// Sends one request and reads its response.
 pub(super) async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     kind: Kind,
@@ -105,8 +106,8 @@ mod tests {
     const PATIENCE: Duration = Duration::from_millis(100);
     const LATE: Duration = Duration::from_secs(1);
 
-    /// A member that answers over one connection after the other, each time after so many milliseconds, with what it was
-    /// asked. Without a connection left, it cannot be reached.
+    /// A mock member that echoes requests. Each connection has a list of response delays in milliseconds.
+    /// When no connection is left, the member is unreachable.
     struct World {
         link: Link<DuplexStream>,
         connections: Arc<Mutex<VecDeque<Vec<u64>>>>,
@@ -124,7 +125,7 @@ mod tests {
                 let pauses = connections.lock().unwrap().pop_front();
                 async move {
                     let pauses = pauses.ok_or(NetError::Unknown(2))?;
-                    // A handshake.
+                    // Simulates the handshake.
                     sleep(Duration::from_millis(250)).await;
                     let (here, there) = duplex(1 << 16);
                     tokio::spawn(member(there, pauses));
@@ -134,7 +135,7 @@ mod tests {
             match timeout(PATIENCE, self.link.ask(2, Kind::Call, text.as_bytes(), LATE, make)).await {
                 Ok(Ok((_, body))) => String::from_utf8(body).unwrap(),
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => "given up".to_owned(),
+                Err(_) => "timed out".to_owned(),
             }
         }
     }
@@ -157,15 +158,15 @@ mod tests {
             let text = number.to_string();
             match world.ask(&text).await {
                 said if said == text => answered += 1,
-                said if said == "given up" => given_up += 1,
-                said => panic!("question {text}: {said}"),
+                said if said == "timed out" => given_up += 1,
+                said => panic!("request {text}: {said}"),
             }
             if answered == 3 {
                 break;
             }
         }
-        // The handshake took longer than one, and each late answer than some.
-        assert!(answered == 3 && given_up >= 3, "{answered} answers, {given_up} given up");
+        // The handshake outlasts at least one request timeout, and each late response outlasts several.
+        assert!(answered == 3 && given_up >= 3, "{answered} responses, {given_up} timeouts");
     }
 
     #[tokio::test]
@@ -174,7 +175,7 @@ mod tests {
         let (begin, mut asked) = (std::time::Instant::now(), 0);
         while world.ask("a").await != "a" {
             asked += 1;
-            assert!(asked < 300, "never again");
+            assert!(asked < 300, "the link never reconnected");
         }
         assert!(begin.elapsed() > LATE, "{:?}", begin.elapsed());
         assert!(world.connections.lock().unwrap().is_empty());

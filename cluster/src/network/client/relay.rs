@@ -1,4 +1,4 @@
-//! Keys that this node does not know yet, learned from the members that it does know.
+//! Lookup of unknown keys through the members that this node already knows.
 
 use super::{Lane, Peers};
 use crate::identity::Peer;
@@ -8,17 +8,18 @@ use crate::state::{MAX_NODES, NodeState};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Most members asked about a key, and the least time between two such questions.
+/// Maximum number of members queried for a key, and the minimum interval between two lookups.
 const RELAYS: usize = 8;
 const RELAY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Peers {
-    /// Asks the members that this node knows who holds the key: one that was admitted while this node was away may lead
-    /// by now. Each is trusted as far as its own key is; one that knows of a removal outweighs all others.
+    /// Queries the known members for the owner of a key. A node that was admitted while this one was offline
+    /// may be the leader by now. Each response is trusted because its sender's key is pinned, and one that
+    /// reports a removal overrides all others.
     pub(crate) async fn learn(self: &Arc<Self>, spki: &str) -> Option<u64> {
         {
             let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-            // Strangers must not make this node ask without end.
+            // Rate limit, so that unknown peers cannot trigger unlimited lookups.
             if asked.is_some_and(|at| at.elapsed() < RELAY_PAUSE) {
                 return None;
             }
@@ -47,7 +48,7 @@ impl Peers {
         }
         tracing::info!(
             node = id,
-            "another member vouches for a node that was admitted while this one was away"
+            "another member confirmed a node that was admitted while this node was offline"
         );
         let mut relayed = self.relayed.lock().unwrap_or_else(PoisonError::into_inner);
         if relayed.len() >= MAX_NODES {
