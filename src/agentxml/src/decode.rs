@@ -1,15 +1,16 @@
-//! From bytes to text, by byte order mark or declaration.
+//! Decodes the bytes of a report into text, using the byte order mark or the XML declaration.
 
 use crate::{Limits, XmlError};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use std::borrow::Cow;
 
-/// Decodes a file strictly: no replacement characters, no guessing beyond mark and declaration.
+/// Decodes a report strictly. Invalid bytes are an error rather than being replaced, and the encoding is
+/// detected only from the byte order mark and the XML declaration.
 pub fn decode(bytes: &[u8], limits: &Limits) -> Result<String, XmlError> {
     text_of(bytes, limits).map(Cow::into_owned)
 }
 
-/// The same without a copy of what is UTF-8 already.
+/// Decodes like [`decode`], but borrows the input if it is already UTF-8.
 pub(crate) fn text_of<'b>(bytes: &'b [u8], limits: &Limits) -> Result<Cow<'b, str>, XmlError> {
     if bytes.len() > limits.bytes {
         return Err(XmlError::TooLarge { found: bytes.len(), limit: limits.bytes });
@@ -23,7 +24,7 @@ pub(crate) fn text_of<'b>(bytes: &'b [u8], limits: &Limits) -> Result<Cow<'b, st
         .ok_or(XmlError::BadBytes(encoding.name()))
 }
 
-/// The encoding, and the file without its byte order mark.
+/// Returns the report's encoding and its bytes without the byte order mark.
 pub(crate) fn encoding(bytes: &[u8]) -> Result<(&'static Encoding, &[u8]), XmlError> {
     Ok(match bytes {
         [0xEF, 0xBB, 0xBF, rest @ ..] => (UTF_8, rest),
@@ -35,7 +36,8 @@ pub(crate) fn encoding(bytes: &[u8]) -> Result<(&'static Encoding, &[u8]), XmlEr
     })
 }
 
-/// Encoding of the XML declaration; UTF-8 without one. A declared UTF-16 without a mark cannot be: we read bytes.
+/// Returns the encoding named in the XML declaration, or UTF-8 if there is none. A declared UTF-16 is
+/// rejected: the declaration was just read as single bytes, so the report cannot be UTF-16.
 fn declared(bytes: &[u8]) -> Result<&'static Encoding, XmlError> {
     let head = &bytes[..bytes.len().min(256)];
     let Some(end) = head.windows(2).position(|pair| pair == b"?>").filter(|_| head.starts_with(b"<?xml"))

@@ -1,12 +1,12 @@
-//! Reads a report of whatever form: the plain one in one pass, all others from their tree.
+//! Parses a report: in a single pass if it has the common layout, otherwise through an element tree.
 
 use crate::tree::{self, Element};
 use crate::{Limits, PackedReport, XmlError, plain};
 
-/// Names of unused sections that are recorded; a file can have 200,000 different ones.
+/// Maximum number of unused section names to record. A report can contain 200,000 distinct ones.
 const MAX_UNUSED: usize = 16;
 
-/// Reads a decoded file.
+/// Parses a decoded report.
 pub(crate) fn parse(text: &str, limits: &Limits) -> Result<PackedReport, XmlError> {
     tree::characters(text)?;
     plain::parse(text, limits).map_or_else(|| by_tree(text, limits), Ok)
@@ -38,7 +38,7 @@ pub(crate) fn by_tree(text: &str, limits: &Limits) -> Result<PackedReport, XmlEr
     Ok(report)
 }
 
-/// Tags of a module may also be attributes of its element.
+/// Adds a module to the report. Its tags may be child elements or attributes of `element`.
 fn add_module(report: &mut PackedReport, element: &Element<'_>) {
     let attributes =
         element.attributes.iter().filter(|(key, _)| element.children_named(key).next().is_none());
@@ -48,7 +48,7 @@ fn add_module(report: &mut PackedReport, element: &Element<'_>) {
             report.add_tag(name, text);
         }
     }
-    // An item of a data list has `<value>` and `<timestamp>`, or its bare text.
+    // An item of a data list has either `<value>` and `<timestamp>` children, or only text.
     for data in element.children_named("datalist").flat_map(|list| list.children_named("data")) {
         report.add_item(text(data, "value").unwrap_or(&data.text), text(data, "timestamp"));
     }

@@ -1,7 +1,8 @@
-//! Agent data files: bytes to text to a report.
+//! Decodes and parses the XML reports that agents send.
 //!
-//! Invariant: what comes in is hostile. Size, depth, number of elements and texts are limited, there is no DTD and
-//! there are no entities but the five predefined ones and character references. Nothing here knows rules or storage.
+//! Invariant: all input is untrusted. Size, nesting depth, element count and text length are limited. DTDs
+//! are rejected, and only the five predefined entities and character references are resolved. This crate
+//! knows nothing about evaluation rules or storage.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -22,20 +23,20 @@ pub use packed::{PackedModule, PackedReport};
 pub use report::{AgentReport, ReportItem, ReportModule, parse};
 pub use time::Clock;
 
-/// What a file may cost.
+/// Resource limits for parsing one report.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes of the file.
+    /// Maximum size of the report, in bytes.
     pub bytes: usize,
-    /// Nesting of elements.
+    /// Maximum nesting depth of elements.
     pub depth: usize,
-    /// Elements in all.
+    /// Maximum total number of elements.
     pub elements: usize,
-    /// Attributes of one element.
+    /// Maximum number of attributes per element.
     pub attributes: usize,
-    /// Modules of a report.
+    /// Maximum number of modules per report.
     pub modules: usize,
-    /// Bytes of one text.
+    /// Maximum length of an element's text, in bytes.
     pub text: usize,
 }
 
@@ -45,23 +46,24 @@ impl Default for Limits {
     }
 }
 
-/// Why a file is no report.
+/// The reason why a report cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs)] // the messages say it
+#[allow(missing_docs)] // the error messages document the variants
 pub enum XmlError {
-    #[error("the file is empty; nothing was sent, or the agent's disk is full")]
+    #[error("the file is empty; either nothing was sent or the agent's disk is full")]
     Empty,
-    #[error("the file has {found} bytes, {limit} are allowed; send fewer modules in one file")]
+    #[error("the file is {found} bytes long, but the limit is {limit}; send fewer modules per file")]
     TooLarge { found: usize, limit: usize },
-    #[error("the encoding {0:?} is not known; use UTF-8")]
+    #[error("unknown encoding {0:?}; use UTF-8")]
     UnknownEncoding(String),
-    #[error("the bytes are not valid {0}; check the encoding named in the first line")]
+    #[error("the file is not valid {0}; check the encoding declared in its first line")]
     BadBytes(&'static str),
     #[error("line {line}: character U+{code:04X} is not allowed in XML; remove it from the value")]
     BadCharacter { line: usize, code: u32 },
-    #[error("line {line}: a document type is not allowed; remove <!DOCTYPE ...>")]
+    #[error("line {line}: document type declarations are not allowed; remove <!DOCTYPE ...>")]
     Doctype { line: usize },
-    #[error("line {line}: the entity &{name}; is not known; use &amp; &lt; &gt; &quot; &apos; or a number")]
+    #[error("line {line}: unknown entity &{name}; use &amp; &lt; &gt; &quot; &apos; or a numeric character \
+     reference")]
     UnknownEntity { line: usize, name: String },
     #[error("line {line}: more than {limit} {what}; send a smaller file")]
     Limit { line: usize, what: &'static str, limit: usize },
@@ -72,7 +74,7 @@ pub enum XmlError {
 }
 
 impl XmlError {
-    /// Line of the fault, where there is one.
+    /// Returns the line number of the error, if it has one.
     pub fn line(&self) -> Option<usize> {
         match self {
             XmlError::BadCharacter { line, .. }

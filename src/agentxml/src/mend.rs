@@ -1,5 +1,5 @@
-//! Files that are XML but for single characters: scripts print what they find, and one odd byte is no reason to lose all
-//! other values of a file.
+//! Repairs reports that are well-formed except for individual characters. Agent scripts print arbitrary
+//! output, and one invalid byte should not cause all other values of a report to be lost.
 
 use crate::decode::{encoding, text_of};
 use crate::form::parse;
@@ -7,15 +7,15 @@ use crate::tree::allowed;
 use crate::{Limits, PackedReport, XmlError};
 use encoding_rs::{UTF_8, WINDOWS_1252};
 
-/// Reads a file. Bytes that its encoding does not have, and characters that XML does not, are mended, and the report says
-/// so; nothing else is.
+/// Decodes and parses a report. Bytes that are invalid in its encoding and characters that XML forbids are
+/// repaired, which is recorded in [`PackedReport::repaired`]. No other errors are repaired.
 ///
 /// # Errors
-/// As [`decode`](crate::decode()) and [`parse`](crate::parse()).
+/// If [`decode`](crate::decode()) or [`parse`](crate::parse()) fails and the report cannot be repaired.
 pub fn read(bytes: &[u8], limits: &Limits) -> Result<PackedReport, XmlError> {
     let strict = text_of(bytes, limits).and_then(|text| parse(&text, limits));
     let Err(error @ (XmlError::BadBytes(_) | XmlError::BadCharacter { .. })) = strict else { return strict };
-    // What is wrong with it besides is not worth a second message.
+    // If the repaired text has further errors, return only the original one.
     let mended = mend(bytes).and_then(|text| parse(&text, limits).ok());
     let mut report = mended.ok_or_else(|| error.clone())?;
     report.mended = Some(error);
@@ -25,7 +25,7 @@ pub fn read(bytes: &[u8], limits: &Limits) -> Result<PackedReport, XmlError> {
 fn mend(bytes: &[u8]) -> Option<String> {
     let (encoding, body) = encoding(bytes).ok()?;
     let mut text = if encoding == UTF_8 {
-        // In a file of UTF-8 they are mostly those of an older Windows program.
+        // Invalid bytes in a UTF-8 report usually come from a legacy Windows program.
         let parts = body.utf8_chunks().map(|part| {
             let (odd, _) = WINDOWS_1252.decode_without_bom_handling(part.invalid());
             part.valid().to_owned() + &odd
@@ -38,7 +38,7 @@ fn mend(bytes: &[u8]) -> Option<String> {
     Some(without_references(&text))
 }
 
-/// `&#27;` and the like go, too.
+/// Removes references to characters that XML forbids, such as `&#27;`.
 fn without_references(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

@@ -1,11 +1,12 @@
-//! Whose a file is that cannot be read.
+//! Extracts the agent name from a report that cannot be parsed.
 
-/// Bytes looked at: the name stands in the first element.
+/// Number of leading bytes to search. The name is an attribute of the root element.
 const HEAD: usize = 4096;
 
-/// The agent's name as far as it can be told from a file that is no XML: whoever looks after the agent has to hear of it.
+/// Extracts the agent name from a malformed report, if possible, so that the error can be shown to the
+/// agent's operator.
 pub fn agent_name_in(bytes: &[u8]) -> Option<String> {
-    // In UTF-16 each second byte of such a name is 0.
+    // Drop zero bytes: in UTF-16, every second byte of an ASCII name is 0.
     let head: Vec<u8> = bytes.iter().take(HEAD).copied().filter(|byte| *byte != 0).collect();
     let head = String::from_utf8_lossy(&head);
     let rest = head.split_once("agent_name")?.1.trim_start().strip_prefix('=')?.trim_start();

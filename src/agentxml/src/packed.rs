@@ -1,31 +1,31 @@
-//! A report as a server holds it: one text, and places in it. With a string of its own for each tag, allocating and freeing
-//! were a quarter of a data server's work.
+//! Compact representation of a report: one text buffer and ranges into it. With a separate `String` per tag,
+//! allocation and deallocation took a quarter of the data server's CPU time.
 
 use crate::XmlError;
 use std::ops::Range;
 
-/// A part of the report's text.
+/// A byte range in the report's text buffer.
 type Span = Range<usize>;
 
-/// A data file: header attributes and modules, as written; rules come later.
+/// A parsed report: header attributes and modules exactly as written. Validation and evaluation happen later.
 #[derive(Clone, Debug, Default)]
 pub struct PackedReport {
     text: String,
     attributes: Vec<(Span, Span)>,
     modules: Vec<Places>,
-    /// Of all modules, one after the other; behind them, those of the module that is being read.
+    /// Tags of all finished modules in order, followed by those of the module being parsed.
     tags: Vec<(Span, Span)>,
-    /// Values and their own times, in the same way.
+    /// Values with their optional timestamps, in the same order as `tags`.
     items: Vec<(Span, Option<Span>)>,
-    /// `<custom_fields>`: name and value.
+    /// Name and value of each field in `<custom_fields>`.
     pub custom_fields: Vec<(String, String)>,
-    /// Sections that were in the file and are not used here, by element name.
+    /// Element names of the report's sections that Elpis does not use.
     pub unused: Vec<String>,
-    /// What was wrong with single characters of the file, which were mended.
+    /// The character or encoding error that was repaired while reading the report, if any.
     pub mended: Option<XmlError>,
 }
 
-/// Where the parts of a module are.
+/// Locations of a module's parts in the report.
 #[derive(Clone, Debug)]
 struct Places {
     name: Span,
@@ -42,39 +42,39 @@ pub struct PackedModule<'r> {
 }
 
 impl PackedReport {
-    /// All attributes of the root element, in order.
+    /// Returns all attributes of the root element, in order.
     pub fn attributes(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
         self.pairs(&self.attributes)
     }
 
-    /// An attribute of the root element, if it is there and not empty.
+    /// Returns an attribute of the root element, unless it is missing or empty.
     pub fn attribute(&self, name: &str) -> Option<&str> {
         self.find(&self.attributes, name).filter(|value| !value.is_empty())
     }
 
-    /// The agent's name.
+    /// Returns the agent's name.
     pub fn agent_name(&self) -> Result<&str, XmlError> {
         self.attribute("agent_name").ok_or(XmlError::NoAgentName)
     }
 
-    /// Name of a server when this is a server's keep-alive and not an agent's report.
+    /// Returns the server name if this is a server's keep-alive rather than an agent's report.
     pub fn server_name(&self) -> Option<&str> {
         self.attribute("server_name")
     }
 
-    /// Whether the report, or a value in it, says when it was made.
+    /// Returns whether the report or any of its values has a timestamp.
     pub fn has_time(&self) -> bool {
         let header = self.attribute("timestamp").is_some_and(|text| !text.contains("AUTO"));
         header || self.items.iter().any(|(_, timestamp)| timestamp.is_some())
     }
 
-    /// Modules in order; those without a name are left out.
+    /// Returns the modules in order. Modules without a name are omitted.
     #[inline]
     pub fn modules(&self) -> impl ExactSizeIterator<Item = PackedModule<'_>> {
         self.modules.iter().map(|places| PackedModule { report: self, places })
     }
 
-    /// How many values its modules have.
+    /// Returns the total number of values in all modules.
     pub fn values(&self) -> usize {
         self.items.len()
     }
@@ -101,9 +101,10 @@ impl PackedReport {
     }
 }
 
-/// How a report is put together: tags and listed values of a module first, then its end.
+/// Methods that build a report. For each module, add its tags and listed values first, then finish the
+/// module.
 impl PackedReport {
-    /// With room for what a usual file of so many bytes holds.
+    /// Creates an empty report with enough capacity for a typical file of `bytes` bytes.
     pub(crate) fn for_file(bytes: usize) -> PackedReport {
         const MODULE_BYTES: usize = 200;
         let modules = bytes / MODULE_BYTES;
@@ -132,7 +133,8 @@ impl PackedReport {
         self.items.push(item);
     }
 
-    /// Ends a module of a file. `value` counts where there is no list; without a name the module is left out.
+    /// Finishes a parsed module. `value` is used only if the module has no data list. A module without a name
+    /// is discarded.
     pub(crate) fn end_module(&mut self, name: &str, module_type: &str, value: Option<&str>) {
         let (tags, items) = self.open();
         if name.trim().is_empty() {
@@ -153,14 +155,14 @@ impl PackedReport {
         }
     }
 
-    /// Ends a module as it is.
+    /// Finishes a module without validating or normalizing it.
     pub(crate) fn add_module(&mut self, name: &str, module_type: &str) {
         let (tags, items) = self.open();
         let places = Places { name: self.add(name), module_type: self.add(module_type), tags, items };
         self.modules.push(places);
     }
 
-    /// Tags and items that no module has yet.
+    /// Returns the ranges of the tags and items that do not belong to a finished module yet.
     fn open(&self) -> (Range<usize>, Range<usize>) {
         let (tags, items) = self.modules.last().map_or((0, 0), |last| (last.tags.end, last.items.end));
         (tags..self.tags.len(), items..self.items.len())
@@ -174,31 +176,31 @@ impl PackedReport {
 }
 
 impl<'r> PackedModule<'r> {
-    /// Name without line breaks.
+    /// Returns the name, with line breaks removed.
     #[inline]
     pub fn name(self) -> &'r str {
         self.report.at(&self.places.name)
     }
 
-    /// Type as written; empty = default.
+    /// Returns the type as written. An empty string means the default type.
     #[inline]
     pub fn module_type(self) -> &'r str {
         self.report.at(&self.places.module_type)
     }
 
-    /// Every other tag with its text, in order (name, type and values left out).
+    /// Returns all tags with their text, in order, except for the name, the type and the values.
     #[inline]
     pub fn tags(self) -> impl Iterator<Item = (&'r str, &'r str)> {
         self.report.pairs(&self.report.tags[self.places.tags.clone()])
     }
 
-    /// Text of a tag, if it is there and not blank.
+    /// Returns the text of a tag, unless it is missing or blank.
     #[inline]
     pub fn tag(self, name: &str) -> Option<&'r str> {
         self.report.tag(self.places.tags.clone(), name)
     }
 
-    /// Its values in the order written, each with its own time if it has one.
+    /// Returns the values in document order, each with its own timestamp if it has one.
     #[inline]
     pub fn items(self) -> impl ExactSizeIterator<Item = (&'r str, Option<&'r str>)> {
         let at = |span| self.report.at(span);

@@ -1,12 +1,13 @@
-//! The form in which nearly all reports come, read in one pass: modules of plain tags, each with a text or one CDATA
-//! section. Whatever else a file holds is for the tree, which also says what is wrong.
+//! Single-pass parser for the layout that nearly all reports use: modules made of simple tags, each
+//! containing text or one CDATA section. Everything else falls back to the tree parser, which also produces
+//! the error messages.
 
 use crate::{Limits, PackedReport};
 use memchr::memchr2_iter;
 
-/// Nesting of a tag in a module.
+/// Nesting depth of a tag inside a module.
 const DEPTH: usize = 3;
-/// Which bytes names are made of.
+/// Lookup table of the bytes that may appear in a name.
 static OF_NAMES: [bool; 256] = {
     let (mut table, mut byte) = ([false; 256], 0_u8);
     while byte.is_ascii() {
@@ -16,7 +17,8 @@ static OF_NAMES: [bool; 256] = {
     table
 };
 
-/// Reads a report of the plain form; `None` = it has another one, or is past a limit. Every character is allowed in XML.
+/// Parses a report with the common layout. Returns `None` if the report has another layout or exceeds a
+/// limit. The caller must have checked that all characters are allowed in XML.
 pub(crate) fn parse(text: &str, limits: &Limits) -> Option<PackedReport> {
     if limits.depth < DEPTH {
         return None;
@@ -46,7 +48,7 @@ pub(crate) fn parse(text: &str, limits: &Limits) -> Option<PackedReport> {
     (rest.text.is_empty() && rest.elements <= limits.elements).then_some(report)
 }
 
-/// What is not read yet.
+/// A cursor over the remaining input.
 struct Rest<'t, 'l> {
     text: &'t str,
     elements: usize,
@@ -69,7 +71,7 @@ impl<'t> Rest<'t, '_> {
         name.starts_with(|c: char| !c.is_ascii_digit()).then_some(name)
     }
 
-    /// Those of the root element, to its end.
+    /// Parses the attributes of the root element, up to and including the closing `>`.
     fn attributes(&mut self, report: &mut PackedReport) -> Option<()> {
         loop {
             let before = self.text.len();
@@ -84,7 +86,8 @@ impl<'t> Rest<'t, '_> {
             self.take("=")?;
             let quote = self.text.chars().next().filter(|c| matches!(c, '"' | '\''))?;
             let (value, rest) = self.text[1..].split_once(quote)?;
-            // Line breaks are blanks there, and references are characters.
+            // Leave values that need normalization to the tree parser: line breaks become spaces, and
+            // references become characters.
             let is_odd = value.bytes().any(|byte| byte < b' ' || matches!(byte, b'&' | b'<'));
             if is_odd || report.attributes().any(|(other, _)| other == name) {
                 return None;
@@ -94,7 +97,7 @@ impl<'t> Rest<'t, '_> {
         }
     }
 
-    /// To its end.
+    /// Parses a module, up to and including its end tag.
     fn module(&mut self, report: &mut PackedReport) -> Option<()> {
         let (mut name, mut module_type, mut value) = (None, None, None);
         loop {
@@ -122,9 +125,11 @@ impl<'t> Rest<'t, '_> {
         Some(())
     }
 
-    /// The text of a tag, up to its end or to the first thing that is not plain.
+    /// Consumes the text of a tag, up to its end or to the first construct that the fast path does not
+    /// support.
     fn content(&mut self) -> Option<&'t str> {
-        // A Windows line break is one character, and so is a reference.
+        // Stop at `\r` and at references: the tree parser has to convert Windows line breaks and references
+        // to single characters.
         let text = if self.take("<![CDATA[").is_some() {
             let bytes = self.text.as_bytes();
             let ends = |at: &usize| bytes[*at] == b'\r' || bytes[*at..].starts_with(b"]]>");
@@ -137,7 +142,7 @@ impl<'t> Rest<'t, '_> {
         (text.len() <= self.limits.text).then_some(text)
     }
 
-    /// `end`: the place of an ASCII character.
+    /// Consumes and returns the input before `end`, which must be the offset of an ASCII character.
     fn up_to(&mut self, end: usize) -> &'t str {
         let text;
         (text, self.text) = self.text.split_at(end);
@@ -172,7 +177,7 @@ mod tests {
     #[test]
     fn a_usual_report_needs_no_tree() {
         let report = parse(USUAL, &Limits::default()).unwrap();
-        assert_eq!(report.modules.len(), 2, "one has no name");
+        assert_eq!(report.modules.len(), 2, "the module without a name must be omitted");
         assert_eq!(Ok(report), by_tree(USUAL, &Limits::default()));
     }
 
@@ -192,7 +197,7 @@ mod tests {
         }
     }
 
-    /// Pieces of reports, in any order.
+    /// Generates random sequences of report fragments.
     fn pieces() -> impl Strategy<Value = String> {
         let piece = prop::sample::select(vec![
             "<agent_data agent_name='a'>",

@@ -1,47 +1,47 @@
-//! A report whose parts are values of their own: simple to make and to compare, and slower than a [`PackedReport`].
+//! A report with owned fields. It is easier to construct and compare than a [`PackedReport`], but slower.
 
 use crate::{Limits, PackedReport, XmlError, form};
 use std::borrow::Cow;
 
-/// A data file: header attributes and modules, as written; rules come later.
+/// A parsed report: header attributes and modules exactly as written. Validation and evaluation happen later.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AgentReport {
     /// All attributes of the root element, in order.
     pub attributes: Vec<(String, String)>,
-    /// Modules in order; those without a name are left out.
+    /// The modules in order. Modules without a name are omitted.
     pub modules: Vec<ReportModule>,
-    /// `<custom_fields>`: name and value.
+    /// Name and value of each field in `<custom_fields>`.
     pub custom_fields: Vec<(String, String)>,
-    /// Sections that were in the file and are not used here, by element name.
+    /// Element names of the report's sections that Elpis does not use.
     pub unused: Vec<String>,
-    /// What was wrong with single characters of the file, which were mended.
+    /// The character or encoding error that was repaired while reading the report, if any.
     pub mended: Option<XmlError>,
 }
 
-/// One module of a file.
+/// One module of a report.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReportModule {
-    /// Name without line breaks.
+    /// The name, with line breaks removed.
     pub name: String,
-    /// Type as written; empty = default.
+    /// The type as written. An empty string means the default type.
     pub module_type: String,
-    /// Every other tag with text, in order (name, type and values left out).
+    /// All tags with their text, in order, except for the name, the type and the values.
     pub tags: Vec<(Cow<'static, str>, String)>,
-    /// Its values in the order written.
+    /// The values in document order.
     pub items: Vec<ReportItem>,
 }
 
-/// One value.
+/// One value of a module.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReportItem {
-    /// Text as written.
+    /// The value as written.
     pub value: String,
-    /// Its own time as written.
+    /// The value's own timestamp as written, if it has one.
     pub timestamp: Option<String>,
 }
 
 impl AgentReport {
-    /// An attribute of the root element, if it is there and not empty.
+    /// Returns an attribute of the root element, unless it is missing or empty.
     pub fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes
             .iter()
@@ -50,19 +50,19 @@ impl AgentReport {
             .filter(|value| !value.is_empty())
     }
 
-    /// The agent's name.
+    /// Returns the agent's name.
     pub fn agent_name(&self) -> Result<&str, XmlError> {
         self.attribute("agent_name").ok_or(XmlError::NoAgentName)
     }
 
-    /// Name of a server when this is a server's keep-alive and not an agent's report.
+    /// Returns the server name if this is a server's keep-alive rather than an agent's report.
     pub fn server_name(&self) -> Option<&str> {
         self.attribute("server_name")
     }
 }
 
 impl ReportModule {
-    /// Text of a tag, if it is there and not blank.
+    /// Returns the text of a tag, unless it is missing or blank.
     pub fn tag(&self, name: &str) -> Option<&str> {
         self.tags
             .iter()
@@ -72,7 +72,7 @@ impl ReportModule {
     }
 }
 
-/// Reads a decoded file.
+/// Parses a decoded report.
 pub fn parse(text: &str, limits: &Limits) -> Result<AgentReport, XmlError> {
     Ok(AgentReport::from(&form::parse(text, limits)?))
 }

@@ -1,26 +1,27 @@
-//! Times as people and programs write them.
+//! Parses timestamps in the formats that people and programs commonly write.
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
-/// What a time without a zone is meant by.
+/// Timestamp parser, with the context needed to interpret timestamps that have no time zone.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock<'a> {
-    /// Zone of the server.
+    /// The server's time zone.
     pub zone: &'a TimeZone,
-    /// Hours that the agent wants added to its local times.
+    /// The agent's configured offset, in hours, which is added to its local timestamps.
     pub offset_h: i8,
-    /// When the file came, Unix seconds: where a local time exists twice, or never, the nearest reading counts.
+    /// Time at which the report was received, in Unix seconds. If a daylight saving change repeats or skips a
+    /// local time, the interpretation closest to this time is used.
     pub received: i64,
 }
 
-/// Bytes of a time.
+/// Maximum length of a timestamp, in bytes.
 const LONGEST: usize = 100;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
-/// What the words of a time say.
+/// The components parsed from a timestamp.
 #[derive(Default)]
 struct Parts {
     year: Option<i16>,
@@ -32,10 +33,11 @@ struct Parts {
 }
 
 impl Clock<'_> {
-    /// Unix seconds of a time: Unix seconds or milliseconds, or a date with or without time, fraction and offset.
+    /// Parses a timestamp into Unix seconds. Accepts Unix seconds or milliseconds, or a date with an optional
+    /// time, fraction and UTC offset.
     ///
     /// # Errors
-    /// In words, when there is no single way to understand it.
+    /// Returns a message for the user if the timestamp is invalid, ambiguous or out of range.
     pub fn read(&self, text: &str) -> Result<i64, String> {
         let read = match number(text.trim()) {
             _ if text.len() > LONGEST => Err(form()),
@@ -44,9 +46,9 @@ impl Clock<'_> {
         };
         let usual = read.and_then(|time| match (1..1 << 40).contains(&time) {
             true => Ok(time),
-            false => Err("it is before 1970 or too far ahead".to_owned()),
+            false => Err("it is before 1970 or too far in the future".to_owned()),
         });
-        usual.map_err(|why| format!("{:?} is no time: {why}", text.chars().take(60).collect::<String>()))
+        usual.map_err(|why| format!("invalid timestamp {:?}: {why}", text.chars().take(60).collect::<String>()))
     }
 
     fn date(&self, text: &str) -> Result<i64, String> {
@@ -54,7 +56,7 @@ impl Clock<'_> {
         let (Some(year), Some(month), Some(day)) = (parts.year, parts.month, parts.day) else {
             return Err(form());
         };
-        let date = Date::new(year, month, day).map_err(|_| "there is no such day".to_owned())?;
+        let date = Date::new(year, month, day).map_err(|_| "the date does not exist".to_owned())?;
         let local = date.to_datetime(parts.clock()?);
         match parts.offset {
             Some(offset) => second(offset, local).ok_or_else(form),
@@ -62,7 +64,8 @@ impl Clock<'_> {
         }
     }
 
-    /// A time without a zone is the server's, shifted as the agent wants it.
+    /// Converts a timestamp without a time zone: interprets it in the server's zone and adds the agent's
+    /// offset.
     fn local(&self, local: DateTime) -> Result<i64, String> {
         let [one, other] = match self.zone.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => [offset, offset],
@@ -81,10 +84,11 @@ fn second(offset: Offset, local: DateTime) -> Option<i64> {
 }
 
 fn form() -> String {
-    "write it as 2026-12-05 01:50:00, or as Unix seconds".to_owned()
+    "use the format 2026-12-05 01:50:00 or Unix seconds".to_owned()
 }
 
-/// A number alone: Unix seconds, thousandths and smaller parts by their length, or a date without separators.
+/// Parses a purely numeric timestamp. The number of digits determines the unit: Unix seconds, milliseconds,
+/// microseconds or nanoseconds. Returns `None` if the text is not a number, or is a date without separators.
 fn number(text: &str) -> Option<Result<i64, String>> {
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -96,7 +100,7 @@ fn number(text: &str) -> Option<Result<i64, String>> {
         13 => 1_000,
         16 => 1_000_000,
         19 => 1_000_000_000,
-        // 20261205 and 20261205015000 are dates; what else has so many digits is none.
+        // 20261205 and 20261205015000 are dates. Other numbers with 8 or 14 digits are invalid.
         8 | 14 if whole.starts_with("19") || whole.starts_with("20") => return None,
         _ => return Some(Err(form())),
     };
@@ -106,7 +110,7 @@ fn number(text: &str) -> Option<Result<i64, String>> {
 impl Parts {
     fn read(text: &str) -> Result<Parts, String> {
         let mut parts = Parts::default();
-        // The T of ISO 8601 stands between digits.
+        // Treat the `T` of ISO 8601 as a separator only between two digits.
         let bytes = text.as_bytes();
         let digit = |at: Option<usize>| at.and_then(|at| bytes.get(at)).is_some_and(u8::is_ascii_digit);
         let apart = |(at, c): (usize, char)| {
@@ -147,12 +151,12 @@ impl Parts {
             [year, month, day] if year.len() == 4 => self.day_of(year, month, day),
             [one, other, year] if year.len() == 4 => {
                 let above = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 12);
-                // Only days are above 12, and points stand between day and month.
+                // A number above 12 must be the day. With dots as separators, the day comes first.
                 match (above(one) || word.contains('.') || one == other, above(other)) {
                     (_, true) => self.day_of(year, one, other),
                     (true, false) => self.day_of(year, other, one),
                     (false, false) => {
-                        Err("nobody knows which number is the month; write 2026-12-05".to_owned())
+                        Err("the order of day and month is ambiguous; use the format 2026-12-05".to_owned())
                     }
                 }
             }
@@ -194,7 +198,7 @@ impl Parts {
         } else if matches!(word, "am" | "pm" | "a.m." | "p.m.") {
             self.after_noon = Some(word.starts_with('p'));
         } else if !DAYS.contains(&short) {
-            return Err(format!("{word:?} is not understood; {}", form()));
+            return Err(format!("unrecognized word {word:?}; {}", form()));
         }
         Ok(())
     }
@@ -212,7 +216,7 @@ impl Parts {
         Ok(())
     }
 
-    /// The time of day; midnight, where none is named.
+    /// Returns the time of day, or midnight if the timestamp has none.
     fn clock(&self) -> Result<Time, String> {
         let time = self.time.unwrap_or(Time::midnight());
         let hour = match (self.after_noon, time.hour()) {
@@ -224,13 +228,13 @@ impl Parts {
     }
 }
 
-/// `1:50`, `01:50:00` or `01:50:00.123`.
+/// Parses a time of day such as `1:50`, `01:50:00` or `01:50:00.123`.
 fn time_of(text: &str) -> Result<Time, String> {
     let mut parts = text.split(':').map(|part| part.split(['.', ',']).next().unwrap_or("").parse::<i8>());
     let mut next = || parts.next().unwrap_or(Ok(0)).map_err(|_| form());
     let (hour, minute, second) = (next()?, next()?, next()?);
-    // A leap second is the last one of its minute.
-    Time::new(hour, minute, second.min(59), 0).map_err(|_| "there is no such time of day".to_owned())
+    // Clamp a leap second to second 59 of its minute.
+    Time::new(hour, minute, second.min(59), 0).map_err(|_| "the time of day does not exist".to_owned())
 }
 
 #[cfg(test)]
@@ -277,17 +281,17 @@ mod tests {
     #[test]
     fn what_has_no_single_meaning_is_refused_in_words() {
         for (text, why) in [
-            ("05/12/2026 01:50:00", "which number is the month"),
-            ("05-12-2026", "which number is the month"),
-            ("2023-13-14 22:13:20", "no such day"),
-            ("2023-02-30", "no such day"),
-            ("2023-11-14 25:00", "no such time"),
-            ("yesterday", "not understood"),
-            ("14.11.23", "write it as"),
-            ("", "write it as"),
+            ("05/12/2026 01:50:00", "order of day and month is ambiguous"),
+            ("05-12-2026", "order of day and month is ambiguous"),
+            ("2023-13-14 22:13:20", "date does not exist"),
+            ("2023-02-30", "date does not exist"),
+            ("2023-11-14 25:00", "time of day does not exist"),
+            ("yesterday", "unrecognized word"),
+            ("14.11.23", "use the format"),
+            ("", "use the format"),
             ("0", "before 1970"),
-            ("99999999999999999999", "write it as"),
-            ("22:13:20", "write it as"),
+            ("99999999999999999999", "use the format"),
+            ("22:13:20", "use the format"),
         ] {
             let said = utc(text).unwrap_err();
             assert!(said.contains(why) && said.contains(text), "{text}: {said}");
@@ -298,11 +302,11 @@ mod tests {
     fn the_hour_that_comes_twice_is_the_one_nearest_to_the_receipt() {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         let clock = |received| Clock { zone: &zone, offset_h: 0, received };
-        // 2023-10-29, 02:30: first at 00:30 UTC, then at 01:30 UTC.
+        // On 2023-10-29, 02:30 occurs twice: at 00:30 UTC and at 01:30 UTC.
         let (first, second) = (1_698_539_400, 1_698_543_000);
         assert_eq!(clock(first + 5).read("2023-10-29 02:30:00"), Ok(first));
         assert_eq!(clock(second + 5).read("2023-10-29 02:30:00"), Ok(second));
-        // 2023-03-26 has no 02:30: it is half past, whichever clock was set.
+        // On 2023-03-26, 02:30 is skipped. The offset before or after the change is acceptable.
         let missing = clock(1_679_794_200).read("2023-03-26 02:30:00").unwrap();
         assert!([1_679_790_600, 1_679_794_200].contains(&missing), "{missing}");
     }

@@ -1,4 +1,4 @@
-//! A small tree of elements, built within limits.
+//! Builds a minimal element tree while enforcing the parser's limits.
 
 use crate::{Limits, XmlError};
 use quick_xml::Reader;
@@ -6,8 +6,8 @@ use quick_xml::XmlVersion;
 use quick_xml::events::{BytesRef, BytesStart, Event};
 use std::borrow::Cow;
 
-/// An element: attributes in order, text joined around comments, children in order. What the document says in one
-/// piece is not copied.
+/// An XML element with its attributes and children in document order. Text that comments interrupt is
+/// concatenated. Contiguous text is borrowed from the document.
 #[derive(Debug, Default)]
 pub(crate) struct Element<'t> {
     pub(crate) name: Cow<'t, str>,
@@ -16,7 +16,7 @@ pub(crate) struct Element<'t> {
     pub(crate) children: Vec<Element<'t>>,
 }
 
-/// Room made at the first child: a module's usual tags.
+/// Capacity reserved when the first child is added: enough for the tags of a typical module.
 const CHILDREN: usize = 8;
 
 impl<'t> Element<'t> {
@@ -31,7 +31,7 @@ impl<'t> Element<'t> {
         self.children.iter().filter(move |child| child.name == name)
     }
 
-    /// Text of the first child of this name.
+    /// Returns the text of the first child with this name.
     pub(crate) fn child_text(&self, name: &str) -> Option<&str> {
         self.children.iter().find(|child| child.name == name).map(|child| &*child.text)
     }
@@ -47,13 +47,13 @@ struct Builder<'t> {
     open: Vec<Element<'t>>,
     root: Option<Element<'t>>,
     elements: usize,
-    /// Position up to which lines are counted, and the line there.
+    /// Byte offset up to which lines have been counted, and the line number at that offset.
     counted: (usize, usize),
 }
 
-/// Refuses characters that XML does not have.
+/// Rejects text that contains characters that XML forbids.
 pub(crate) fn characters(text: &str) -> Result<(), XmlError> {
-    // Most files are plain ASCII: one pass without a branch a character.
+    // Most reports are plain ASCII, which one branch-free pass can confirm.
     let odd = |byte: u8| (byte < 0x20 && !matches!(byte, b'\t' | b'\n' | b'\r')) | (byte >= 0x80);
     let any_odd = text.bytes().fold(false, |any, byte| any | odd(byte));
     if any_odd && let Some((at, c)) = text.char_indices().find(|(_, c)| !allowed(*c)) {
@@ -63,7 +63,7 @@ pub(crate) fn characters(text: &str) -> Result<(), XmlError> {
     Ok(())
 }
 
-/// Reads a document whose characters are allowed; its one root element.
+/// Parses a document and returns its single root element. The caller must have run [`check_characters`].
 pub(crate) fn read<'t>(text: &'t str, limits: &'t Limits) -> Result<Element<'t>, XmlError> {
     let mut reader = Reader::from_str(text);
     reader.config_mut().check_comments = true;
@@ -103,20 +103,20 @@ impl<'t> Builder<'t> {
             Event::End(_) => self.end(at),
             Event::Text(text) => {
                 if text.contains("]]>") {
-                    return Err(self.malformed(at, "\"]]>\" stands in a text"));
+                    return Err(self.malformed(at, "\"]]>\" is not allowed in text"));
                 }
                 self.push(&text.xml10_content(), at)
             }
             Event::CData(text) => {
                 if self.open.is_empty() {
-                    return Err(self.malformed(at, "a CDATA section stands outside of the root element"));
+                    return Err(self.malformed(at, "CDATA section outside the root element"));
                 }
                 self.push(&text.xml10_content(), at)
             }
             Event::GeneralRef(reference) => {
                 let text = self.resolve(&reference, at)?;
                 if self.open.is_empty() {
-                    return Err(self.malformed(at, "a reference stands outside of the root element"));
+                    return Err(self.malformed(at, "entity or character reference outside the root element"));
                 }
                 self.push(text.encode_utf8(&mut [0; 4]), at)
             }
@@ -136,7 +136,7 @@ impl<'t> Builder<'t> {
         predefined(reference).ok_or_else(|| unknown(self.line(at)))
     }
 
-    /// A piece of the document without a copy, where it is one.
+    /// Borrows `part` from the document if it is a slice of it, and copies it otherwise.
     fn piece(&self, part: &str) -> Cow<'t, str> {
         let from = (part.as_ptr() as usize).wrapping_sub(self.text.as_ptr() as usize);
         match self.text.get(from..from.saturating_add(part.len())) {
@@ -157,7 +157,7 @@ impl<'t> Builder<'t> {
             }
         }
         if self.root.is_some() && self.open.is_empty() {
-            return Err(self.malformed(at, "a second root element begins"));
+            return Err(self.malformed(at, "more than one root element"));
         }
         let mut element = Element { name: self.piece(start.name().0), ..Element::default() };
         for attribute in start.attributes() {
@@ -165,12 +165,12 @@ impl<'t> Builder<'t> {
             if element.attributes.len() >= limits.attributes {
                 return Err(XmlError::Limit {
                     line: self.line(at),
-                    what: "attributes of one element",
+                    what: "attributes in one element",
                     limit: limits.attributes,
                 });
             }
             if attribute.value.contains('<') {
-                return Err(self.malformed(at, "\"<\" stands in an attribute"));
+                return Err(self.malformed(at, "\"<\" is not allowed in an attribute value"));
             }
             let value = attribute
                 .normalized_value(XmlVersion::Implicit1_0)
@@ -190,7 +190,7 @@ impl<'t> Builder<'t> {
 
     fn end(&mut self, at: usize) -> Result<(), XmlError> {
         let Some(element) = self.open.pop() else {
-            return Err(self.malformed(at, "an element ends that never began"));
+            return Err(self.malformed(at, "end tag without a matching start tag"));
         };
         match self.open.last_mut() {
             Some(parent) => {
@@ -208,13 +208,13 @@ impl<'t> Builder<'t> {
         let limit = self.limits.text;
         let piece = self.piece(text);
         match self.open.last_mut() {
-            // Line breaks between children.
+            // Ignore whitespace between child elements.
             Some(element) if !element.children.is_empty() && blank(text) && blank(&element.text) => {}
             Some(element) if element.text.is_empty() && text.len() <= limit => element.text = piece,
             Some(element) if element.text.len() + text.len() <= limit => element.text.to_mut().push_str(text),
-            Some(_) => return Err(XmlError::Limit { line: self.line(at), what: "bytes of one text", limit }),
+            Some(_) => return Err(XmlError::Limit { line: self.line(at), what: "bytes of text in one element", limit }),
             None if text.trim().is_empty() => {}
-            None => return Err(self.malformed(at, "text stands outside of the root element")),
+            None => return Err(self.malformed(at, "text outside the root element")),
         }
         Ok(())
     }
@@ -226,7 +226,7 @@ impl<'t> Builder<'t> {
         }
         match self.root.take() {
             Some(root) => Ok(root),
-            None => Err(self.malformed(self.text.len(), "there is no root element")),
+            None => Err(self.malformed(self.text.len(), "missing root element")),
         }
     }
 }

@@ -1,11 +1,12 @@
-//! Every sample file parses or is refused as it should be.
+//! Checks that each sample file is parsed or rejected as expected.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use elpis_agentxml::{AgentReport, Limits, XmlError, decode, parse};
 use proptest::prelude::*;
 use rstest::rstest;
 
-/// Files that are no XML by our rules (a document type is never one).
+/// Name prefixes of the sample files that must be rejected. These include all files with a document type
+/// declaration.
 const REFUSED: &[&str] = &["17-", "19-", "25-", "26-", "27-", "28-", "29-", "30-", "37-", "42-"];
 
 fn read(bytes: &[u8]) -> Result<AgentReport, XmlError> {

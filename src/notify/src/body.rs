@@ -1,14 +1,15 @@
-//! The body of a notification as text or HTML, shortened to fit a service's size limit. PURE.
+//! Renders the body of a notification as text or HTML, shortened to fit a channel's size limit. Performs no
+//! I/O.
 
 use crate::notification::{Entry, State, single_line};
 use crate::{Curve, Notification};
 use elpis_monitor::words::short;
 
-/// Problems that a body lists; the rest are counted.
+/// Maximum number of problems listed in a body. Further problems are only counted.
 const MAX_ENTRIES: usize = 50;
 /// When a body is too long, its lines are first cut to this many characters, so that one long value hides no other problem.
 const SHORT_LINE_CHARS: usize = 200;
-const REPEAT_NOTICE: &str = "This message may have arrived before.";
+const REPEAT_NOTICE: &str = "This notification may be a duplicate.";
 
 /// One line of a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +24,7 @@ pub(crate) enum Line {
     Blank,
 }
 
-/// Joins lines to text. `escape` is applied to everything but the links.
+/// Joins lines into text. `escape` is applied to everything except the links.
 pub(crate) fn join(lines: &[Line], escape: impl Fn(&str) -> String) -> String {
     let render = |line: &Line| match line {
         Line::Text(text) => escape(text),
@@ -34,7 +35,8 @@ pub(crate) fn join(lines: &[Line], escape: impl Fn(&str) -> String) -> String {
     lines.iter().map(render).collect::<Vec<_>>().join("\n")
 }
 
-/// Cuts a text to at most `limit` units, including the ellipsis. `width` returns the units of one character.
+/// Truncates `text` to at most `limit` units, including the ellipsis. `width` returns the size of one
+/// character in units.
 pub(crate) fn truncate(text: &str, limit: usize, width: fn(char) -> usize) -> String {
     if text.chars().map(width).sum::<usize>() <= limit {
         return text.to_owned();
@@ -56,7 +58,7 @@ fn escape_attribute(text: &str) -> String {
 }
 
 impl Notification {
-    /// The body as plain text.
+    /// Renders the body as plain text.
     pub fn text(&self) -> String {
         join(&self.lines(None, &self.summary(), MAX_ENTRIES, usize::MAX), str::to_owned) + "\n"
     }
@@ -110,7 +112,8 @@ impl Notification {
         self.curves.iter().find(|(module, _)| *module == entry.module).map(|(_, curve)| curve)
     }
 
-    /// The body as the basic HTML that mail clients support. Its colours are legible on white and on black.
+    /// Renders the body as the basic HTML that email clients support. Its colours are legible on both white
+    /// and black backgrounds.
     pub fn html(&self) -> String {
         let entries = self.summary();
         let row = |entry: &Entry| {

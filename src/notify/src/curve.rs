@@ -1,63 +1,67 @@
-//! How a value ran before a message, as a row of bars: coloured cells of a table, which all mail programs show, or block
-//! characters. PURE.
+//! Renders a module's recent history as a sparkline for notifications, using either block characters or
+//! coloured table cells, which all email clients display. Performs no I/O.
 
 use elpis_monitor::Status;
 use elpis_monitor::alert::News;
 use elpis_monitor::graph::{Graph, Window};
 use elpis_monitor::words::number;
 
-/// Hours that a picture shows.
+/// Time span of a sparkline, in hours.
 const HOURS: i64 = 6;
-/// Its bars, ten minutes each.
+/// Number of bars. Each covers ten minutes.
 const BARS: u32 = 36;
-/// Steps of a bar.
+/// Number of height levels of a bar.
 const STEPS: u8 = 8;
 const BLOCKS: [char; STEPS as usize] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// Readable on white and on black: of a usual value, and of one beyond the limit.
+/// Colours for values within and beyond the threshold. Both are legible on white and on black.
 const USUAL: &str = "#7f93a6";
 const BEYOND: &str = "#d2434f";
 
-/// How a value ran.
+/// A small bar chart of a module's recent values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Curve {
-    /// 1 to [`STEPS`], and whether it was beyond the limit; `None` = no value.
+    /// For each bar, its height from 1 to [`LEVELS`] and whether the value breached the threshold. `None`
+    /// means no data.
     bars: Vec<Option<(u8, bool)>>,
-    /// The limit lies above so many steps.
+    /// For each threshold, the level above which its line is drawn.
     limits: Vec<u8>,
-    /// What the bars do not say.
+    /// Caption with the time span and the range of values.
     words: String,
 }
 
 impl Curve {
-    /// What has to be read for pictures of now, Unix seconds.
+    /// Returns the time window to query for a sparkline that ends at `now` (Unix seconds).
     pub fn window(now: i64) -> Option<Window> {
-        // With the value of this second: it may be the one that fired.
+        // Include the current second, because its sample may be the one that triggered the alert.
         Window::new((now - HOURS * 3600, now + 1), now, BARS).ok()
     }
 
-    /// `None` = there is too little to show.
+    /// Builds a sparkline from `graph`. Returns `None` if there is too little data to show.
     pub fn of(graph: &Graph, news: &News, now: i64) -> Option<Curve> {
         let from = now - HOURS * 3600;
         let length = HOURS * 3600 / i64::from(BARS);
-        // A silent module has no values since then, only a last one.
+        // An unknown module has had no samples since it stopped reporting, so do not extend its last value to
+        // the present.
         let end = if news.status == Status::Unknown { news.since } else { now + 1 };
         let known: Vec<_> =
             graph.parts.iter().filter(|point| point.from < end && point.mean.is_finite()).collect();
         let last = known.last().filter(|_| known.len() > 1)?;
         let limits = news.bounds();
         let value: f64 = news.data.parse().unwrap_or(last.mean);
-        // Of each ten minutes the worst value, by the side of the limit on which it is now.
+        // Each bar shows the worst value of its ten minutes: the minimum if the current value is below the
+        // threshold, otherwise the maximum.
         let is_low = limits.first().is_some_and(|limit| value < *limit);
         let worst = |min: f64, max: f64| if is_low { min } else { max };
         let all = known.iter().flat_map(|point| [point.min, point.max]).chain(limits.iter().copied());
         let (low, high) = all.fold((f64::MAX, f64::MIN), |(low, high), one| (low.min(one), high.max(one)));
-        // Bars that begin at zero compare by their length, unless all would look the same.
+        // Start the scale at zero so that bar heights are proportional, unless that would make all bars look
+        // the same.
         let floor = if low >= 0.0 && (low * 2.0 <= high || low == high) { 0.0 } else { low };
         let span = if high > floor { high - floor } else { 1.0 };
         let steps = |value: f64| {
             ((value - floor) / span * f64::from(STEPS)).round().clamp(0.0, f64::from(STEPS)) as u8
         };
-        // A line has bars on both of its sides.
+        // Leave room for bars on both sides of a threshold line.
         let line = |limit: f64| steps(limit).clamp(1, STEPS - 1);
         let bar = |value: f64| match limits[..] {
             [limit] if value < limit => (steps(value).clamp(1, line(limit)), is_low),
@@ -81,7 +85,7 @@ impl Curve {
         Some(Curve { bars, limits: limits.iter().copied().map(line).collect(), words })
     }
 
-    /// In one line.
+    /// Renders the sparkline as one line of text.
     pub(crate) fn text(&self) -> String {
         let block = |bar: &Option<(u8, bool)>| {
             let step = bar.and_then(|(steps, _)| BLOCKS.get(usize::from(steps).checked_sub(1)?));
@@ -90,13 +94,13 @@ impl Curve {
         format!("{} {}", self.bars.iter().map(block).collect::<String>(), self.words)
     }
 
-    /// A table. `words`: made fit for HTML.
+    /// Renders the sparkline as an HTML table. `escape` escapes the caption for HTML.
     pub(crate) fn html(&self, escaped: fn(&str) -> String) -> String {
         let cell = |length: usize, height: u8, colour: Option<&str>| {
             let colour = colour.map_or_else(String::new, |colour| format!(" bgcolor=\"{colour}\""));
             format!("<td colspan=\"{length}\" height=\"{height}\"{colour}></td>")
         };
-        // Without them nothing says how wide a bar is.
+        // This row of empty cells sets the width of the bars.
         let widths = "<td width=\"7\"></td>".repeat(self.bars.len());
         let mut rows = format!("<tr>{widths}</tr>");
         for step in (0..=STEPS).rev() {
@@ -143,7 +147,7 @@ pub(crate) mod tests {
         News { status, limit: limit.to_owned(), more: more.into(), since: NOW - 3600, ..News::default() }
     }
 
-    /// Values that follow one another in equal steps.
+    /// Returns a graph of evenly spaced values.
     pub(crate) fn ran(values: &[f64]) -> Graph {
         let window = Curve::window(NOW).unwrap();
         let mut fold = Fold::new(window, None, None);
@@ -161,7 +165,7 @@ pub(crate) mod tests {
         let line = "▁".repeat(12) + &"▄".repeat(12) + &"█".repeat(12) + " last 6 h: 10 to 100\u{a0}%";
         assert_eq!(curve.text(), line);
         let html = curve.html(str::to_owned);
-        // The limit lies between the seventh step and the eighth.
+        // The threshold line is between the seventh and the eighth level.
         assert_eq!(html.matches(BEYOND).count(), 8 + 1, "{html}");
         assert!(html.len() < 4_000 && !html.contains("<img"), "{}", html.len());
     }
@@ -175,7 +179,7 @@ pub(crate) mod tests {
         let curve = Curve::of(&ran(&[40.0, 41.0]), &silent, NOW).unwrap();
         assert!(curve.limits.is_empty() && curve.text().contains("······ last"), "{}", curve.text());
         assert_eq!(Curve::of(&Graph::default(), &low, NOW), None);
-        // It has fired in this second.
+        // The alert fired in the current second.
         let mut fold = Fold::new(Curve::window(NOW).unwrap(), Some((NOW - 30_000, 20.0)), None);
         fold.take(NOW, 95.0);
         let high = News { data: "95".into(), ..news(Status::Critical, "critical from 90 %", "90", "0") };

@@ -1,4 +1,5 @@
-//! The SNMP v3 engine that sends traps. A receiver knows it by its ID, and drops traps whose boot count is too low.
+//! The SNMPv3 engine that sends traps. A receiver identifies it by its ID, and drops traps whose boot count
+//! is too low.
 
 use async_snmp::{AuthoritativeEngine, PersistedAuthoritativeEngine};
 use futures_util::future::BoxFuture;
@@ -11,13 +12,14 @@ use tokio::sync::Mutex;
 /// The prefix of a text engine ID without an enterprise number (RFC 3411, `SnmpEngineID`).
 const ID_PREFIX: [u8; 5] = [0x80, 0, 0, 0, 4];
 const MAX_ID_TEXT_BYTES: usize = 27;
-/// 1 January 2026.
+/// 1 January 2026, in Unix seconds.
 const EPOCH_S: i64 = 1_767_225_600;
 
-/// Returns the next boot count ([`Engine::boots`]) after persisting it.
+/// Callback that persists and returns the next boot count (see [`SnmpEngine::next_boot_count`]).
 pub type BootCounter = Arc<dyn Fn() -> BoxFuture<'static, Result<u32, String>> + Send + Sync>;
 
-/// All nodes of a cluster share one engine ID. The boot count tells a receiver which start is the latest.
+/// An SNMPv3 engine. All nodes of a cluster share one engine ID, and a receiver uses the boot count to
+/// identify the most recent start.
 #[derive(Clone, Debug)]
 pub struct Engine(pub(crate) AuthoritativeEngine);
 
@@ -30,22 +32,22 @@ impl Engine {
         engine.map(Engine).map_err(|error| error.to_string())
     }
 
-    /// PURE: the boot count after `last`. It is at least the number of minutes since 2026, so it also increases when
-    /// `last` is lost, as after a restore or without a database.
+    /// Returns the boot count that follows `last`. It is at least the number of minutes since the start of
+    /// 2026, so it increases even if `last` is lost, for example after a restore or without a database.
     pub fn boots(last: u32, now_s: i64) -> u32 {
         let minutes = u32::try_from((now_s - EPOCH_S).max(0) / 60).unwrap_or(0);
         last.saturating_add(1).max(minutes)
     }
 }
 
-/// Receivers are configured with this ID, so it must not change.
+/// Derives the engine ID from the cluster ID. Receivers are configured with this ID, so it must not change.
 fn engine_id(cluster_id: &str) -> Vec<u8> {
     let mut text = format!("elpis-{cluster_id}");
     text.truncate(text.floor_char_boundary(MAX_ID_TEXT_BYTES));
     [&ID_PREFIX, text.as_bytes()].concat()
 }
 
-/// The ID as net-snmp's `createUser -e` takes it.
+/// Formats the engine ID as net-snmp's `createUser -e` expects it.
 impl fmt::Display for Engine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("0x")?;

@@ -1,4 +1,4 @@
-//! How many probes may run against one address at once.
+//! Limits the number of concurrent probes per target address.
 
 use std::{
     collections::HashMap,
@@ -9,13 +9,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 type Map = Arc<Mutex<HashMap<IpAddr, Arc<Semaphore>>>>;
 
-/// One semaphore an address, kept only while somebody uses it.
+/// One semaphore per address. An entry exists only while a probe holds or awaits its permits.
 pub(crate) struct Targets {
     map: Map,
     each: usize,
 }
 
-/// The right to probe one address; given back when dropped.
+/// Permission to probe one address. It is released on drop.
 pub(crate) struct Turn {
     map: Map,
     address: IpAddr,
@@ -28,13 +28,13 @@ impl Targets {
         Targets { map: Map::default(), each }
     }
 
-    /// Waits until `probes` more may run against this address, or as many as ever may.
+    /// Waits for permits to run `probes` probes against `address`, capped at the per-target limit.
     pub(crate) async fn acquire(&self, address: IpAddr, probes: usize) -> Turn {
         let semaphore = {
             let mut map = self.map.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(map.entry(address).or_insert_with(|| Arc::new(Semaphore::new(self.each))))
         };
-        // Made before the wait, so that a cancelled wait cleans up too.
+        // Create the guard before waiting, so that the map entry is also cleaned up if the wait is cancelled.
         let mut turn =
             Turn { map: Arc::clone(&self.map), address, semaphore: Arc::clone(&semaphore), permit: None };
         // These semaphores are never closed, so this cannot fail.
@@ -43,19 +43,20 @@ impl Targets {
     }
 }
 
-/// Places of a group: never more than there are, which would be waited for in vain.
+/// Returns the number of permits for a batch of probes. It is capped at `capacity`, because a request for
+/// more would wait forever.
 pub(crate) fn permits(probes: usize, most: usize) -> u32 {
     u32::try_from(probes.clamp(1, most)).unwrap_or(u32::MAX)
 }
 
-/// Gives back what more than `probes` would need.
+/// Releases all permits in excess of `probes`.
 pub(crate) fn keep(permit: &mut OwnedSemaphorePermit, probes: usize) {
     let surplus = permit.num_permits().saturating_sub(probes);
     drop(permit.split(surplus));
 }
 
 impl Turn {
-    /// Only so many probes of the group are still under way.
+    /// Releases the permits of finished probes, keeping enough for the `probes` that are still running.
     pub(crate) fn keep(&mut self, probes: usize) {
         if let Some(permit) = &mut self.permit {
             keep(permit, probes);
@@ -67,7 +68,7 @@ impl Drop for Turn {
     fn drop(&mut self) {
         self.permit = None;
         let mut map = self.map.lock().unwrap_or_else(PoisonError::into_inner);
-        // One count is the map's, one is ours: nobody else waits or runs.
+        // The map holds one reference and this guard the other, so no other probe is running or waiting.
         if Arc::strong_count(&self.semaphore) <= 2 {
             map.remove(&self.address);
         }
@@ -93,7 +94,7 @@ mod tests {
         }
         drop(_second);
         drop(_other);
-        // A group that is larger than the bound takes all places, and comes to its turn.
+        // A batch that exceeds the limit takes all permits instead of waiting forever.
         let mut large = targets.acquire(a, 5).await;
         assert!(futures_poll(std::pin::pin!(targets.acquire(a, 1))).await, "must wait");
         large.keep(1);
@@ -102,7 +103,7 @@ mod tests {
         assert!(targets.map.lock().unwrap().is_empty());
     }
 
-    /// True when the future is pending.
+    /// Polls the future once and returns whether it is pending.
     async fn futures_poll<F: Future>(mut f: std::pin::Pin<&mut F>) -> bool {
         std::future::poll_fn(|cx| std::task::Poll::Ready(f.as_mut().poll(cx).is_pending())).await
     }

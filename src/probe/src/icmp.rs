@@ -1,4 +1,5 @@
-//! ICMP echo: one socket a family, one reader task that gives each answer to who waits for it.
+//! ICMP echo checks. Each address family has one socket and one reader task, which routes each reply to the
+//! check that is waiting for it.
 
 mod codec;
 
@@ -24,39 +25,42 @@ use tokio::{
 /// One ICMP check.
 #[derive(Debug)]
 pub(crate) struct Job<'a> {
-    /// Of one target: any of them may answer.
+    /// The addresses of one target. A reply from any of them counts.
     pub(crate) addresses: &'a [IpAddr],
     pub(crate) timeout: Duration,
     pub(crate) packets: u32,
 }
 
-/// Time between two packets, so that they are not lost together.
+/// Interval between two echo requests, so that one burst of packet loss does not drop them all.
 const APART: Duration = Duration::from_secs(1);
 
 impl Job<'_> {
     fn silence(&self) -> String {
         let seconds = self.timeout.as_secs_f32();
         let addresses: Vec<String> = self.addresses.iter().map(IpAddr::to_string).collect();
-        format!("no answer of {} to {} echo requests within {seconds} s", addresses.join(", "), self.packets)
+        format!("no reply from {} to {} echo requests within {seconds} s", addresses.join(", "), self.packets)
     }
 }
 
-/// Both families, each opened when first needed.
+/// Sends pings over one socket per address family. Each socket is opened on first use.
 #[derive(Default)]
 pub(crate) struct Engine {
     four: OnceCell<Arc<Family>>,
     six: OnceCell<Arc<Family>>,
 }
 
-/// (address, id, sequence); the id is 0 where the kernel chooses it.
+/// Identifies an echo request by address, ID and sequence number. The ID is 0 for ping sockets, where the
+/// kernel assigns it.
 type Key = (IpAddr, u16, u16);
-/// Who waits: its token, and where its answers go (the round trip is measured by the reader).
+/// Outstanding requests: the token, the send time, and the channel for the round-trip time, which the reader
+/// task measures.
 type Waiting = HashMap<Key, (u64, Instant, mpsc::Sender<Duration>)>;
 
 struct Family {
     socket: UdpSocket,
     v6: bool,
-    /// A raw socket: sees IP headers and everybody's answers, and keeps our id.
+    /// Whether this is a raw socket. A raw socket receives IP headers and the replies to all processes, and
+    /// the kernel does not overwrite the echo ID.
     raw: bool,
     next: AtomicU32,
     base: u16,
@@ -64,7 +68,7 @@ struct Family {
 }
 
 impl Engine {
-    /// 1 as soon as a packet is answered; 0 when all are lost.
+    /// Returns 1 as soon as a reply arrives, or 0 if all packets are lost.
     pub(crate) async fn reachable(&self, job: &Job<'_>, ask: &Ask) -> Result<Found, Failure> {
         let mut flight = self.flight(job).await?;
         for left in (0..job.packets).rev() {
@@ -77,7 +81,7 @@ impl Engine {
         Ok(Found::down(job.silence()))
     }
 
-    /// Mean round trip in milliseconds of the packets that are answered.
+    /// Returns the mean round-trip time of the answered requests, in milliseconds.
     pub(crate) async fn round_trip(&self, job: &Job<'_>, ask: &Ask) -> Result<String, Failure> {
         let mut flight = self.flight(job).await?;
         let deadline = Instant::now() + job.timeout;
@@ -96,7 +100,7 @@ impl Engine {
         Ok(format!("{:.3}", sum.as_secs_f64() * 1000.0 / f64::from(count)))
     }
 
-    /// For all addresses that this node can ask.
+    /// Prepares a ping of all target addresses for which this node can open a socket.
     async fn flight(&self, job: &Job<'_>) -> Result<Flight, Failure> {
         let (mut towards, mut why) = (Vec::new(), Failure::failed("the target has no address"));
         for address in job.addresses {
@@ -118,10 +122,11 @@ impl Engine {
         opened.cloned().map_err(|error| {
             Failure::failed(match error.kind() {
                 io::ErrorKind::PermissionDenied => format!(
-                    "ICMP needs the right CAP_NET_RAW or ping sockets, and this process has neither ({error}); \
-                     run `setcap cap_net_raw+ep` on the elpis program, or `sysctl -w net.ipv4.ping_group_range=\"0 2147483647\"`"
+                    "ICMP checks need the CAP_NET_RAW capability or ping sockets, and this process has \
+                     neither ({error}); run `setcap cap_net_raw+ep` on the elpis executable, or `sysctl \
+                     -w net.ipv4.ping_group_range=\"0 2147483647\"`"
                 ),
-                _ => format!("no ICMP socket on this node: {error}"),
+                _ => format!("cannot open an ICMP socket on this node: {error}"),
             })
         })
     }
@@ -136,11 +141,11 @@ impl Family {
             Err(_) => (Socket::new(domain, Type::DGRAM, Some(protocol))?, false),
         };
         socket.set_nonblocking(true)?;
-        // Thousands of answers may come in one moment; less room than asked for is no error.
+        // Thousands of replies can arrive at once. Getting smaller buffers than requested is not an error.
         let _ = socket.set_recv_buffer_size(4 << 20);
         let _ = socket.set_send_buffer_size(4 << 20);
         let socket = UdpSocket::from_std(socket.into())?;
-        #[allow(clippy::cast_possible_truncation)] // any 16 bits will do
+        #[allow(clippy::cast_possible_truncation)] // truncation is fine, any 16 bits work as an ID
         let base = std::process::id() as u16;
         let family =
             Arc::new(Family { socket, v6, raw, next: AtomicU32::new(0), base, waiting: Mutex::default() });
@@ -153,19 +158,20 @@ impl Family {
     }
 }
 
-/// The reader: lives as long as its family.
+/// Receives replies and routes them to the waiting checks. Runs until the socket is dropped.
 async fn read(family: Weak<Family>) {
     let mut packet = [0_u8; 2048];
     loop {
         let Some(family) = family.upgrade() else { return };
-        // Looks now and then whether anybody is left who could wait.
+        // Wake up periodically to check whether the socket is still in use.
         let soon = Instant::now() + Duration::from_secs(1);
         let Ok(received) = timeout_at(soon, family.socket.recv_from(&mut packet)).await else { continue };
         let (length, from) = match received {
             Ok(received) => received,
             Err(error) => {
-                tracing::debug!(%error, "an ICMP packet could not be received");
-                // The errors of a ping socket are those of single targets; a lasting one must not spin.
+                tracing::debug!(%error, "failed to receive an ICMP packet");
+                // Errors on a ping socket concern individual targets. Pause so that a persistent error does
+                // not cause a busy loop.
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 continue;
             }
@@ -177,13 +183,13 @@ async fn read(family: Weak<Family>) {
         if waiting.get(&key).is_some_and(|(token, ..)| *token == echo.token)
             && let Some((_, sent, to)) = waiting.remove(&key)
         {
-            // Bounded by the number of packets sent, so there is always room.
+            // The channel has capacity for every packet sent, so it is never full.
             let _ = to.try_send(now.saturating_duration_since(sent));
         }
     }
 }
 
-/// Packets under way of one check; forgotten when dropped.
+/// The outstanding echo requests of one check. They are unregistered on drop.
 struct Flight {
     towards: Vec<(Arc<Family>, IpAddr)>,
     keys: Vec<(Arc<Family>, Key)>,
@@ -192,11 +198,11 @@ struct Flight {
 }
 
 impl Flight {
-    /// Sends one request to each address. A packet that the network does not take counts as unanswered.
+    /// Sends one request to each address. A packet that cannot be sent counts as unanswered.
     async fn send(&mut self, ask: &Ask) -> Result<(), Failure> {
         for (family, address) in &self.towards {
             let number = family.next.fetch_add(1, Ordering::Relaxed);
-            #[allow(clippy::cast_possible_truncation)] // the lower and the upper half
+            #[allow(clippy::cast_possible_truncation)] // split into the lower and upper 16 bits
             let (sequence, turn) = (number as u16, (number >> 16) as u16);
             let id = family.base.wrapping_add(turn);
             let token = u64::from(number) << 16 | u64::from(family.base);
@@ -206,7 +212,7 @@ impl Flight {
             family.waiting().insert(key, (token, Instant::now(), self.give.clone()));
             self.keys.push((family.clone(), key));
             if let Err(error) = family.socket.send_to(&packet, SocketAddr::new(*address, 0)).await {
-                tracing::debug!(%address, %error, "an echo request could not be sent");
+                tracing::debug!(%address, %error, "failed to send an echo request");
             }
         }
         Ok(())

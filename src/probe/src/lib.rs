@@ -1,9 +1,12 @@
-//! Network checks: one probe in, one result out. SNMP checks of one device that are due together share a request.
+//! Runs network checks, producing one result per probe. SNMP checks of one device that are due at the same
+//! time share a request.
 //!
-//! [`Prober`] speaks TCP, UDP, SNMP and ICMP, thousands at once on one core, every one with its own time limit and with
-//! a bound on how many run against one target. Before each packet it asks its gate whether it may still act: a node
-//! without a lease sends nothing.
-//! Invariant: nothing here knows SQL, shards or thresholds; a result is the text that was found or the reason why not.
+//! [`Prober`] supports TCP, UDP, SNMP and ICMP, and runs thousands of probes concurrently on one core. Each
+//! probe has its own timeout, and the number of concurrent probes per target is limited. The lease is checked
+//! before each packet, so a node without a lease sends nothing.
+//!
+//! Invariant: this crate knows nothing about SQL, shards or thresholds. A result is either a value as text or
+//! the reason why there is none.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -22,31 +25,35 @@ use tokio::sync::Semaphore;
 
 pub use together::{Question, together};
 
-/// Asked right before each packet; `false` = nothing may leave.
+/// Callback that is invoked immediately before each packet is sent. If it returns `false`, the packet must
+/// not be sent.
 pub type Gate = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Time limits, tries and bounds where a module has none of its own (`pandora_server.conf`).
+/// Concurrency limits, and the default timeouts and attempt counts for modules that do not set their own. The
+/// names in the field docs are those of `pandora_server.conf`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limits {
-    /// `network_timeout`: wait for an echo answer.
+    /// `network_timeout`: timeout for an echo reply.
     pub icmp_timeout: Duration,
-    /// `icmp_checks`: times that the packets are sent.
+    /// `icmp_checks`: number of times that the packets are sent.
     pub icmp_checks: u32,
-    /// `icmp_packets`: requests of one check; it fails when all are lost.
+    /// `icmp_packets`: number of echo requests per check. The check fails if all are lost.
     pub icmp_packets: u32,
-    /// `tcp_timeout`; also for UDP.
+    /// `tcp_timeout`: timeout for TCP and UDP checks.
     pub tcp_timeout: Duration,
-    /// `tcp_checks`, also for UDP: tries in all. Only a failed connection and an unanswered request are tried again.
+    /// `tcp_checks`: total number of attempts for TCP and UDP checks. Only failed connections and unanswered
+    /// requests are retried.
     pub tcp_checks: u32,
-    /// `snmp_timeout`.
+    /// `snmp_timeout`: timeout for each SNMP attempt.
     pub snmp_timeout: Duration,
-    /// `snmp_checks`: tries in all.
+    /// `snmp_checks`: total number of attempts for SNMP checks.
     pub snmp_checks: u32,
-    /// `snmp_proc_deadresponse`: a boolean SNMP module without answer is 0 instead of an error.
+    /// `snmp_proc_deadresponse`: whether a boolean SNMP module that gets no response is 0 instead of an
+    /// error.
     pub snmp_dead_is_zero: bool,
-    /// Probes against one address at the same time.
+    /// Maximum number of concurrent probes per address.
     pub per_target: usize,
-    /// Probes in all at the same time.
+    /// Maximum total number of concurrent probes.
     pub in_flight: usize,
 }
 
@@ -67,29 +74,29 @@ impl Default for Limits {
     }
 }
 
-/// What a probe found.
+/// The outcome of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The value as text.
     Data(String),
-    /// No value: what happened and why.
+    /// There is no value. The text says what happened and why.
     Error(String),
-    /// The gate closed before the probe was done: it is no result at all.
+    /// The lease expired before the probe finished, so there is no result to record.
     Withdrawn,
 }
 
-/// Outcome and how long it took.
+/// The outcome and duration of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeResult {
-    /// What was found.
+    /// The value or error.
     pub outcome: Outcome,
-    /// Why a boolean check is 0; empty = it is not.
+    /// The reason why a boolean check is 0. Empty in all other cases.
     pub note: String,
-    /// From the first packet to the outcome (waiting for a free place is not in it).
+    /// Time from the first packet to the outcome, excluding the wait for a concurrency permit.
     pub elapsed: Duration,
 }
 
-/// A value, and why a boolean one is 0.
+/// A probe's value, with the reason if a boolean check is 0.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) value: String,
@@ -97,7 +104,7 @@ pub(crate) struct Found {
 }
 
 impl Found {
-    /// 0, because of this.
+    /// Returns the value 0, with `note` as the reason.
     pub(crate) fn down(note: impl Into<String>) -> Found {
         Found { value: "0".to_owned(), note: note.into() }
     }
@@ -109,12 +116,12 @@ impl From<String> for Found {
     }
 }
 
-/// Why a probe has no value.
+/// The reason why a probe has no value.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
     #[error("{0}")]
     Failed(String),
-    #[error("the lease ran out while the probe was under way")]
+    #[error("the lease expired while the probe was running")]
     Withdrawn,
 }
 
@@ -124,7 +131,7 @@ impl Failure {
     }
 }
 
-/// The gate as the kinds see it.
+/// Wraps the [`LeaseCheck`] for the protocol modules, turning a failed check into an error.
 #[derive(Clone)]
 pub(crate) struct Ask(Gate);
 
@@ -152,7 +159,7 @@ impl fmt::Debug for Prober {
 }
 
 impl Prober {
-    /// A prober whose every packet asks `gate` first. Sockets are opened when first needed.
+    /// Creates a prober that calls `lease_check` before sending each packet. Sockets are opened on first use.
     pub fn new(limits: Limits, gate: Gate) -> Prober {
         Prober {
             places: Arc::new(Semaphore::new(limits.in_flight.max(1))),
@@ -165,20 +172,21 @@ impl Prober {
         }
     }
 
-    /// The limits it was made with.
+    /// Returns the limits that the prober was created with.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// Runs one check of a module of type `kind` against `target` (host name or address, `auto` already replaced).
+    /// Runs one check of a module of type `kind` against `target`, a host name or IP address. The caller must
+    /// already have replaced `auto`.
     pub async fn run(&self, check: &Check, kind: ModuleType, target: &str) -> ProbeResult {
         let mut found = result(Err(Failure::Withdrawn), Duration::ZERO);
         self.run_together(&[Question { check, kind, target }], |_, result| found = result).await;
         found
     }
 
-    /// Runs the checks of a group that [`together`] made. `give` is told the result of each once, as soon as it is
-    /// there, with the check's place in the group.
+    /// Runs a batch of checks created by [`batch_requests`]. Calls `on_result` exactly once per check, with
+    /// its index in the batch, as soon as its result is available.
     pub async fn run_together(
         &self,
         group: &[Question<'_>],
@@ -188,7 +196,7 @@ impl Prober {
         let mut fail = |failure: Failure| {
             (0..group.len()).for_each(|at| give(at, result(Err(failure.clone()), Duration::ZERO)));
         };
-        // A group counts as what it may fall apart into.
+        // Take one permit per check, because the batch may be split into individual requests.
         let places = bound::permits(group.len(), self.limits.in_flight.max(1));
         let Ok(mut places) = self.places.clone().acquire_many_owned(places).await else {
             return fail(Failure::Withdrawn);
@@ -218,18 +226,20 @@ impl Prober {
         };
         let mut left = group.len();
         let mut judge = |at: usize, got| {
-            // An object that the device is slow to find must not keep the places of its neighbours.
+            // Release permits as results arrive, so that one slow OID does not hold the permits of the whole
+            // batch.
             left -= 1;
             bound::keep(&mut places, left);
             turn.keep(left);
             let found = snmp::judge(got, group[at].kind.kind(), self.limits.snmp_dead_is_zero);
             give(at, result(found, start.elapsed()));
         };
-        // Large and rare next to the others: boxed, so that a waiting TCP probe does not carry its size.
+        // This future is large and comparatively rare. Box it so that it does not increase the size of every
+        // waiting TCP probe.
         Box::pin(self.snmp.get(&job, &self.ask, &mut judge)).await;
     }
 
-    /// A check that asks alone.
+    /// Runs a check that cannot be batched: ICMP, TCP or UDP.
     async fn probe(&self, question: &Question<'_>, addresses: &[IpAddr]) -> Result<Found, Failure> {
         let Question { check, kind, .. } = *question;
         match kind.id() {
@@ -256,14 +266,15 @@ impl Prober {
                 }
             }
             id => Err(Failure::failed(format!(
-                "module type {} ({id}) is not a network check; give the module one of the types 6 to 18",
+                "module type {} ({id}) is not a network check; change the module to one of the types 6 \
+                 to 18",
                 kind.name()
             ))),
         }
     }
 
     fn timeout_of(&self, check: &Check, default: Duration) -> Duration {
-        // An hour is longer than anybody means; a hostile or mistyped column must not hold a place for ever.
+        // Cap the timeout at an hour, so that a malicious or mistyped value cannot hold a permit forever.
         if check.timeout_s > 0 { Duration::from_secs(u64::from(check.timeout_s.min(3600))) } else { default }
     }
 }

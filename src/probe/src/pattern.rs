@@ -1,4 +1,5 @@
-//! What to send and what to expect: where several texts are sent, `|` separates exchanges; `^M` is CR LF.
+//! Parses a check's send and expect strings, and interprets responses. If several texts are sent, `|`
+//! separates the exchanges. `^M` stands for CR LF.
 
 use crate::Failure;
 use elpis_monitor::{Check, Kind, Pattern};
@@ -9,14 +10,15 @@ use tokio::sync::Semaphore;
 /// Expensive searches run one at a time, so that they cannot occupy every core.
 static EXPENSIVE_SEARCH: Semaphore = Semaphore::const_new(1);
 
-/// One exchange: what to send, what must come back.
+/// One exchange: the bytes to send and the pattern that the response must match.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) send: Vec<u8>,
     pub(crate) expect: Option<Pattern>,
 }
 
-/// The exchanges of a check; at least one. Of a single one, `|` in the expected text means "or".
+/// Parses the exchanges of a check. There is always at least one. With a single exchange, `|` in the expected
+/// text means "or".
 pub(crate) fn exchanges(check: &Check) -> Result<Vec<Exchange>, Failure> {
     let sends = apart(&check.send);
     let expects = if sends.len() > 1 { apart(&check.expect) } else { vec![check.expect.clone()] };
@@ -30,7 +32,7 @@ pub(crate) fn exchanges(check: &Check) -> Result<Vec<Exchange>, Failure> {
         .collect()
 }
 
-/// Parts between `|`; `\|` separates nothing.
+/// Splits `text` at each `|` that is not escaped as `\|`.
 fn apart(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     let mut escaped = false;
@@ -47,15 +49,16 @@ fn apart(text: &str) -> Vec<String> {
 fn compile(text: String) -> Result<Pattern, Failure> {
     let pattern = Pattern::in_any_case(text);
     match pattern.problem() {
-        Some(why) => Err(Failure::failed(format!("expected text: {why}; correct it in the module"))),
+        Some(why) => Err(Failure::failed(format!("expected text: {why}; fix it in the module's settings"))),
         None => Ok(pattern),
     }
 }
 
-/// Searches a response for the expected pattern. An expensive search leaves the runtime, so that other checks stay on time.
+/// Searches a response for the expected pattern. An expensive search runs on a blocking thread, so that it
+/// does not delay other checks.
 ///
 /// # Errors
-/// When the search is over its step limit. That says nothing about the target, so the check has no value.
+/// If the search exceeds its step limit. That says nothing about the target, so the check has no value.
 pub(crate) async fn is_expected(
     expect: &Pattern,
     response: &[u8],
@@ -76,7 +79,7 @@ pub(crate) async fn is_expected(
     found.map(|found| found == Some(true)).map_err(|why| Failure::failed(format!("expected text: {why}")))
 }
 
-/// An answer as text: what is no UTF-8 is taken for Latin-1, in which every byte is a character.
+/// Decodes a response as UTF-8, falling back to Latin-1, in which every byte is a valid character.
 pub(crate) fn text(answer: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(answer) {
         Ok(text) => text.into(),
@@ -84,18 +87,19 @@ pub(crate) fn text(answer: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// The begin of an answer, for a sentence.
+/// Returns the start of a response, quoted for use in a message.
 pub(crate) fn short(answer: &[u8]) -> String {
     format!("{:?}", text(answer).trim().chars().take(60).collect::<String>())
 }
 
-/// The value of a numeric check: the whole answer as a decimal number, or the first integer of an answer that has
-/// neither letters nor signs that could make the number another one.
+/// Parses the value of a numeric check. The whole response must be a decimal number. Otherwise its first
+/// integer is used, provided that the response contains no letters and no punctuation that could change the
+/// number's meaning.
 pub(crate) fn number(answer: &[u8]) -> Result<String, Failure> {
     let text = text(answer);
     let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\0');
     if text.is_empty() {
-        return Err(Failure::failed("the answer is empty where a number is needed"));
+        return Err(Failure::failed("expected a number, but the response is empty"));
     }
     let plain = text.replace(',', ".");
     let digits = plain.strip_prefix(['-', '+']).unwrap_or(&plain);
@@ -110,11 +114,11 @@ pub(crate) fn number(answer: &[u8]) -> Result<String, Failure> {
     let first = text.split(|c: char| !c.is_ascii_digit()).find(|part| !part.is_empty());
     match first {
         Some(number) if !unclear => Ok(number.to_owned()),
-        _ => Err(Failure::failed(format!("the answer is not a number: {}", short(answer)))),
+        _ => Err(Failure::failed(format!("the response is not a number: {}", short(answer)))),
     }
 }
 
-/// What an answer is worth for a type that stores it.
+/// Converts a response to the value of a text or numeric module.
 pub(crate) fn value(answer: &[u8], kind: Kind) -> Result<String, Failure> {
     match kind {
         Kind::Text => Ok(text(answer).into_owned()),

@@ -1,5 +1,5 @@
-//! SNMP v1 and v2c: gets of one device's objects, several in each request where it takes that. The library behind it
-//! is named here and nowhere else.
+//! SNMP v1 and v2c GET requests for the OIDs of one device, with several OIDs per request if the device
+//! supports that. Only this module and its submodules use the SNMP library.
 
 mod capacity;
 mod group;
@@ -24,42 +24,43 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use wire::{Device, Sockets};
 
-/// After this share of its time a common request is doubted.
+/// If a multi-OID request is still unanswered after the timeout divided by this number, its OIDs are also
+/// requested individually.
 const PATIENCE: u32 = 4;
 
-/// What came of a get.
+/// The result of fetching one OID.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Got {
     /// The value as plain text.
     Value(String),
-    /// The target did not answer; why.
+    /// The target did not respond, for the given reason.
     Nothing(String),
-    /// It answered, without a value.
+    /// The target responded without a value, for the given reason.
     Missing(String),
 }
 
-/// Checks of one device that differ in nothing but their object.
+/// Checks of one device that differ only in their OID.
 pub(crate) struct Job<'a> {
     pub(crate) checks: &'a [&'a Check],
     pub(crate) addresses: &'a [IpAddr],
-    /// Of each try.
+    /// Timeout for each attempt.
     pub(crate) timeout: Duration,
     pub(crate) tries: u32,
 }
 
-/// Gets objects, and knows how many of them a device takes at once.
+/// Fetches OIDs, and remembers how many each device accepts per request.
 #[derive(Default)]
 pub(crate) struct Snmp {
     sockets: Sockets,
     capacities: Mutex<Capacities>,
 }
 
-/// The port that a check asks.
+/// Returns the port to query, which defaults to 161.
 pub(crate) fn port(check: &Check) -> u16 {
     if check.port == 0 { 161 } else { check.port }
 }
 
-/// The version that a check speaks; `None` = one that is not supported.
+/// Returns the check's SNMP version, or `None` if it is not supported.
 pub(crate) fn version(check: &Check) -> Option<Version> {
     match check.send.trim() {
         "2" | "2c" => Some(Version::V2c),
@@ -69,7 +70,7 @@ pub(crate) fn version(check: &Check) -> Option<Version> {
 }
 
 impl Snmp {
-    /// Tells `give` of each check what came of it, as soon as that is known.
+    /// Fetches the OIDs of all checks, and calls `on_result` for each check as soon as its result is known.
     pub(crate) async fn get(
         &self,
         job: &Job<'_>,
@@ -99,7 +100,7 @@ impl Snmp {
                 community: community.clone(),
                 timeout: job.timeout,
             };
-            // Who was silent once is asked in the way that everybody understands.
+            // When retrying an address, request one OID at a time, which every device supports.
             let capacity = if turn < job.addresses.len() {
                 self.capacities().of(device.peer, Instant::now())
             } else {
@@ -113,7 +114,7 @@ impl Snmp {
         group.rest().for_each(|(number, why)| give(number, Ok(Got::Nothing(why))));
     }
 
-    /// One try for all open objects of a group.
+    /// Makes one attempt to fetch all pending OIDs of a batch.
     async fn visit(
         &self,
         device: &Device,
@@ -126,7 +127,7 @@ impl Snmp {
             .sockets
             .open(device.peer.ip())
             .await
-            .map_err(|error| Failure::failed(format!("no socket for SNMP on this node: {error}")))?;
+            .map_err(|error| Failure::failed(format!("cannot open an SNMP socket on this node: {error}")))?;
         let deadline = Instant::now() + device.timeout;
         let mut asked = FuturesUnordered::new();
         let mut requests = group.begin(capacity);
@@ -145,7 +146,7 @@ impl Snmp {
                     if let Some(objects) = next.capacity
                         && self.capacities().learn(device.peer, objects, Instant::now())
                     {
-                        tracing::debug!(device = %device.peer, objects, "an SNMP device takes fewer objects at once");
+                        tracing::debug!(device = %device.peer, objects, "reduced the number of OIDs per request for an SNMP device");
                     }
                     next.got.into_iter().for_each(|(number, got)| give(number, Ok(got)));
                     if group.is_done() {
@@ -172,7 +173,7 @@ fn object(check: &Check) -> Result<Oid, Failure> {
     }
     Oid::from_str(check.oid.trim().trim_start_matches('.')).map_err(|error| {
         Failure::failed(format!(
-            "{:?} is not a numeric SNMP object: {error}; write it as 1.3.6.1…",
+            "{:?} is not a numeric SNMP OID: {error}; use the format 1.3.6.1…",
             check.oid
         ))
     })

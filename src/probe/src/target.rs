@@ -1,15 +1,16 @@
-//! From a target's name to its address.
+//! Resolves a target's host name to IP addresses.
 
 use crate::Failure;
 use std::{net::IpAddr, time::Duration};
 use tokio::sync::Semaphore;
 
-/// Addresses tried of one name.
+/// Maximum number of addresses to try per host name.
 const MOST: usize = 8;
 
-/// Looks names up with the system's resolver; addresses pass as they are.
+/// Resolves host names with the system resolver. IP addresses are returned unchanged.
 pub(crate) struct Resolver {
-    /// The system's resolver blocks a thread for each question: a dead name server must not take them all.
+    /// Limits concurrent lookups. The system resolver blocks one thread per lookup, and an unresponsive name
+    /// server must not exhaust the thread pool.
     questions: Semaphore,
 }
 
@@ -20,7 +21,7 @@ impl Default for Resolver {
 }
 
 impl Resolver {
-    /// All addresses of a target, those of the system's choice first; at most [`MOST`].
+    /// Returns up to [`MAX_ADDRESSES`] addresses of a target, in the system's order of preference.
     pub(crate) async fn resolve(&self, target: &str, limit: Duration) -> Result<Vec<IpAddr>, Failure> {
         let target = target.trim();
         if target.is_empty() {
@@ -44,14 +45,14 @@ impl Resolver {
         };
         match tokio::time::timeout(limit, look_up).await {
             Ok(Ok(all)) if all.is_empty() => {
-                Err(Failure::failed(format!("the name {target} has no address; check the target")))
+                Err(Failure::failed(format!("the host name {target} has no IP address; check the target")))
             }
             Ok(Ok(all)) => Ok(all),
             Ok(Err(error)) => Err(Failure::failed(format!(
-                "the name {target} was not resolved: {error}; check the target and the node's name servers"
+                "cannot resolve {target}: {error}; check the target and the node's name servers"
             ))),
             Err(_) => Err(Failure::failed(format!(
-                "the name {target} was not resolved within {} s; check the node's name servers",
+                "resolving {target} timed out after {} s; check the node's name servers",
                 limit.as_secs_f32()
             ))),
         }

@@ -1,4 +1,4 @@
-//! TCP checks: connect, exchange, judge.
+//! TCP checks: connects, sends the configured text and evaluates the response.
 
 use crate::pattern::{self, Exchange};
 use crate::{Ask, Failure, Found};
@@ -16,11 +16,11 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// No answer is read further than this.
+/// Maximum number of bytes to read from a response.
 const MOST: usize = 64 * 1024;
-/// What an address has before the next one of the same name is tried beside it.
+/// Delay before the host's next address is tried in parallel with a pending connection attempt.
 const HEAD_START: Duration = Duration::from_millis(300);
-/// Pause before a failed connection is tried again.
+/// Delay before a failed connection is retried.
 const AGAIN: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(
@@ -52,7 +52,7 @@ pub(crate) async fn run(
     }
 }
 
-/// The first address that takes a connection; else why none does.
+/// Connects to the first address that accepts the connection. The inner error describes why none did.
 async fn connect(
     addresses: &[IpAddr],
     port: u16,
@@ -63,7 +63,7 @@ async fn connect(
     let mut rest = addresses.iter();
     let mut under_way = FuturesUnordered::new();
     let mut why = Vec::new();
-    // Only a try that left this node says anything of the target.
+    // Only an attempt that actually left this node says anything about the target.
     let mut tried = false;
     loop {
         if let Some(address) = rest.next() {
@@ -75,19 +75,19 @@ async fn connect(
         match timeout_at(until, under_way.next()).await {
             Ok(Some((_, Ok(stream)))) => return Ok(Ok(stream)),
             Ok(Some((peer, Err(error)))) if local_trouble(&error) => {
-                why.push(format!("no connection to {peer} was tried: {error} on this node"));
+                why.push(format!("did not try to connect to {peer}: {error} on this node"));
             }
             Ok(Some((peer, Err(error)))) => {
                 tried = true;
-                why.push(format!("no connection to {peer}: {error}"));
+                why.push(format!("cannot connect to {peer}: {error}"));
             }
             Ok(None) if tried => return Ok(Err(why.join("; "))),
-            // A 0 would raise a false alarm.
+            // All errors were local, so returning 0 would raise a false alert.
             Ok(None) => return Err(Failure::Failed(why.join("; "))),
             Err(_) if Instant::now() >= deadline => {
                 let names: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
                 let seconds = timeout.as_secs_f32();
-                why.push(format!("no connection to port {port} of {} within {seconds} s", names.join(", ")));
+                why.push(format!("connection to port {port} of {} timed out after {seconds} s", names.join(", ")));
                 return Ok(Err(why.join("; ")));
             }
             Err(_) => {}
@@ -95,7 +95,8 @@ async fn connect(
     }
 }
 
-/// The node itself has no descriptors, memory or ports left.
+/// Returns whether the error is local to this node: it has run out of file descriptors, memory or ports, or
+/// permission was denied.
 pub(crate) fn local_trouble(error: &std::io::Error) -> bool {
     use nix::errno::Errno;
     let local = [Errno::EMFILE, Errno::ENFILE, Errno::ENOMEM, Errno::ENOBUFS, Errno::EADDRNOTAVAIL];
@@ -117,16 +118,16 @@ async fn talk(
                 all => format!("exchange {} of {all}: ", i + 1),
             };
             if !send(&mut stream, &exchange.send, deadline, ask).await? {
-                return Ok(Found::down(format!("{which}the connection was closed before all was sent")));
+                return Ok(Found::down(format!("{which}the connection was closed before all data was sent")));
             }
             let Some(expect) = &exchange.expect else { break };
             let (answer, is_expected) = read(&mut stream, Some(expect), deadline).await?;
             if !is_expected {
                 let said = match answer.is_empty() {
-                    true => "there was no answer".to_owned(),
-                    false => format!("the answer was {}", pattern::short(&answer)),
+                    true => "there was no response".to_owned(),
+                    false => format!("the response was {}", pattern::short(&answer)),
                 };
-                return Ok(Found::down(format!("{which}{said}, expected was {:?}", expect.as_str())));
+                return Ok(Found::down(format!("{which}{said}, expected {:?}", expect.as_str())));
             }
             if !exchanges[i + 1..].iter().any(|e| !e.send.is_empty()) {
                 break;
@@ -134,9 +135,9 @@ async fn talk(
         }
         return Ok("1".to_owned().into());
     }
-    let Some(exchange) = exchanges.first() else { return Err(Failure::failed("nothing to do")) };
+    let Some(exchange) = exchanges.first() else { return Err(Failure::failed("the check has no exchange to run")) };
     if !send(&mut stream, &exchange.send, deadline, ask).await? {
-        return Err(Failure::failed("the connection was closed before all was sent"));
+        return Err(Failure::failed("the connection was closed before all data was sent"));
     }
     let (answer, _) = read(&mut stream, exchange.expect.as_ref(), deadline).await?;
     if answer.is_empty() {
@@ -150,7 +151,7 @@ async fn talk(
     pattern::value(&answer, kind).map(Found::from)
 }
 
-/// False when the peer did not take it.
+/// Sends `bytes`. Returns `false` if the write fails or times out.
 async fn send(stream: &mut TcpStream, bytes: &[u8], deadline: Instant, ask: &Ask) -> Result<bool, Failure> {
     if bytes.is_empty() {
         return Ok(true);
@@ -159,8 +160,8 @@ async fn send(stream: &mut TcpStream, bytes: &[u8], deadline: Instant, ask: &Ask
     Ok(matches!(timeout_at(deadline, stream.write_all(bytes)).await, Ok(Ok(()))))
 }
 
-/// What arrives until the expected text is in, the peer closes, the limit of bytes or the deadline is reached; and
-/// whether it contains the expected text.
+/// Reads until the expected text arrives, the peer closes the connection, or the size limit or deadline is
+/// reached. Returns the response and whether it contains the expected text.
 async fn read(
     stream: &mut TcpStream,
     expect: Option<&Pattern>,
@@ -176,7 +177,7 @@ async fn read(
             _ => break,
         }
         reads += 1;
-        // A peer that drips single bytes must not make us search the whole answer for each of them.
+        // If the peer trickles single bytes, avoid searching the whole response again after each one.
         if reads <= 64 || answer.len() >= searched + searched / 8 {
             searched = answer.len();
             if let Some(expect) = expect

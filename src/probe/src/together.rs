@@ -1,21 +1,22 @@
-//! Which checks are run together: those that one request can ask for. Pure.
+//! Groups checks that a single request can serve into batches. Performs no I/O.
 
 use crate::snmp;
 use elpis_monitor::{Check, ModuleType};
 use std::collections::HashMap;
 
-/// A check of a module of type `kind` against `target`.
+/// A request to run the check of a module of type `kind` against `target`.
 #[derive(Clone, Copy, Debug)]
 pub struct Question<'a> {
-    /// What is asked.
+    /// The check's parameters.
     pub check: &'a Check,
-    /// What becomes of the answer.
+    /// The module type, which selects the protocol and how the response is interpreted.
     pub kind: ModuleType,
-    /// Host name or address, `auto` already replaced.
+    /// Host name or IP address. The caller must already have replaced `auto`.
     pub target: &'a str,
 }
 
-/// What SNMP checks of one request have in common. Time and tries are the request's, so they belong to it.
+/// The parameters that SNMP checks must share to be sent in one request. They include the timeout and
+/// retries, which apply to the request as a whole.
 #[derive(PartialEq, Eq, Hash)]
 struct Common<'a> {
     target: &'a str,
@@ -43,8 +44,9 @@ pub(crate) fn is_snmp(kind: ModuleType) -> bool {
     matches!(kind.id(), 15..=18)
 }
 
-/// Puts checks that are due at the same moment into groups for [`Prober::run_together`](crate::Prober::run_together).
-/// All keep their order; one that shares nothing has a group of its own.
+/// Groups checks that are due at the same time into batches for
+/// [`Prober::run_batch`](crate::Prober::run_batch). Order is preserved. A check that cannot share a request
+/// gets its own batch.
 pub fn together<T>(due: Vec<T>, question: impl Fn(&T) -> Question<'_>) -> Vec<Vec<T>> {
     let mut sizes: Vec<usize> = Vec::with_capacity(due.len());
     let mut open: HashMap<Common<'_>, usize> = HashMap::new();

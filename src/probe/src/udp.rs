@@ -1,5 +1,5 @@
-//! UDP checks: one datagram out, one answer in. A boolean one is 1 when the expected text (or, with none, anything)
-//! comes back in time.
+//! UDP checks: sends one datagram and waits for one response. A boolean check is 1 if the expected text
+//! arrives in time, or any response if no text is configured.
 
 use crate::{Ask, Failure, Found, pattern, tcp::local_trouble};
 use elpis_monitor::{Check, Kind};
@@ -25,11 +25,11 @@ pub(crate) async fn run(
         return Err(Failure::failed("a UDP check needs a port from 1 to 65535; set it in the module"));
     }
     let exchanges = pattern::exchanges(check)?;
-    let Some(exchange) = exchanges.first() else { return Err(Failure::failed("nothing to do")) };
-    // Silence is all that tells a wrong address from a right one: each has its share of the time.
+    let Some(exchange) = exchanges.first() else { return Err(Failure::failed("the check has no exchange to run")) };
+    // A timeout is the only sign of a wrong address, so divide the time equally among the addresses.
     let share = timeout / u32::try_from(addresses.len()).unwrap_or(1).max(1);
     let (mut why, mut budget) = (String::new(), Budget::default());
-    // Only a question that left this node says anything of the target.
+    // Only a request that actually left this node says anything about the target.
     let mut asked_one = false;
     for address in (0..tries).flat_map(|_| addresses) {
         let peer = SocketAddr::new(*address, check.port);
@@ -38,21 +38,21 @@ pub(crate) async fn run(
         let deadline = Instant::now() + share;
         let asked = async {
             let socket = UdpSocket::bind((any, 0)).await?;
-            // Connected: answers of others are not taken, and a closed port is told at once.
+            // A connected socket ignores datagrams from other peers, and reports a closed port immediately.
             socket.connect(peer).await?;
             Ok::<_, std::io::Error>(socket)
         };
         let socket = match asked.await {
             Ok(socket) => socket,
             Err(error) => {
-                why = format!("no socket for {peer}: {error}");
+                why = format!("cannot open a socket for {peer}: {error}");
                 continue;
             }
         };
         ask.may_send()?;
         if let Err(error) = socket.send(&exchange.send).await {
             asked_one |= !local_trouble(&error);
-            why = format!("nothing was sent to {peer}: {error}");
+            why = format!("cannot send to {peer}: {error}");
             continue;
         }
         asked_one = true;
@@ -67,16 +67,16 @@ pub(crate) async fn run(
                     match kind {
                         Kind::Boolean if fits => return Ok("1".to_owned().into()),
                         _ if fits => return pattern::value(&answer[..n], kind).map(Found::from),
-                        _ => why = format!("no answer of {peer} had the expected text"),
+                        _ => why = format!("no response from {peer} contained the expected text"),
                     }
                 }
                 Ok(Err(error)) => {
-                    why = format!("no answer of {peer}: {error}");
+                    why = format!("no response from {peer}: {error}");
                     break;
                 }
                 Err(_) => {
                     if why.is_empty() {
-                        why = format!("no answer of {peer} within {} s", share.as_secs_f32());
+                        why = format!("no response from {peer} within {} s", share.as_secs_f32());
                     }
                     break;
                 }

@@ -1,27 +1,29 @@
-//! Readings that do not stand yet: what waits, what is on its way, what has to go again. PURE.
+//! Tracks readings until they are committed: those that are queued, in flight or due for redelivery. Performs
+//! no I/O.
 
 use crate::Reading;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Readings of one delivery.
+/// Maximum number of readings per delivery.
 const DELIVERY: usize = 1_000;
-/// Readings on their way at once.
+/// Number of in-flight readings at which no further delivery is started.
 const ON_THEIR_WAY: usize = 20_000;
 
-/// Keeps the order of each module's readings through every interruption.
+/// Queue of uncommitted readings. It preserves the order of each module's readings across disconnects and
+/// redeliveries.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    /// In the order in which they came: each has a number.
+    /// Unsent readings in arrival order, each with its sequence number.
     waiting: VecDeque<(u64, Reading)>,
     sent: BTreeMap<u64, Sent>,
     sent_readings: usize,
     came: u64,
     last: u64,
-    /// Shards that the judge takes readings of.
+    /// Shards for which the data server accepts readings.
     judged: BTreeSet<u16>,
 }
 
-/// A delivery, and the number of each of its readings.
+/// An in-flight delivery, with the sequence number of each reading.
 #[derive(Debug)]
 struct Sent {
     numbers: Vec<u64>,
@@ -29,45 +31,46 @@ struct Sent {
 }
 
 impl Backlog {
-    /// One more.
+    /// Appends a reading to the queue.
     pub fn push(&mut self, reading: Reading) {
         self.came += 1;
         self.waiting.push_back((self.came, reading));
     }
 
-    /// All that does not stand yet.
+    /// Returns the number of uncommitted readings, both queued and in flight.
     pub fn len(&self) -> usize {
         self.waiting.len() + self.sent_readings
     }
 
-    /// Everything stands.
+    /// Returns whether all readings have been committed.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Readings not sent yet.
+    /// Returns the number of readings that have not been sent yet.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// The judge takes readings of these shards.
+    /// Records that the data server accepts readings for these shards.
     pub fn judges(&mut self, shards: &[u16]) {
         self.judged.extend(shards);
     }
 
-    /// The judge takes them no more.
+    /// Records that the data server no longer accepts readings for these shards.
     pub fn leaves(&mut self, shards: &[u16]) {
         shards.iter().for_each(|shard| {
             self.judged.remove(shard);
         });
     }
 
-    /// Readings of one of these shards have not been sent yet.
+    /// Returns whether any of these shards has unsent readings.
     pub fn waits_for(&self, shards: &[u16]) -> bool {
         self.waiting.iter().any(|(_, reading)| shards.contains(&reading.shard()))
     }
 
-    /// The next delivery, if there is anything that the judge takes.
+    /// Starts the next delivery and returns its number and readings. Returns `None` if no queued reading
+    /// belongs to an accepted shard, or if too many readings are in flight.
     pub fn delivery(&mut self) -> Option<(u64, &[Reading])> {
         if self.sent_readings >= ON_THEIR_WAY {
             return None;
@@ -83,11 +86,11 @@ impl Backlog {
                 rest.push_back((number, reading));
             }
         }
-        // Those of a shard that is not judged here keep their place before later ones.
+        // Put the readings of unaccepted shards back at the front, so that they stay ahead of later ones.
         while let Some(reading) = rest.pop_back() {
             self.waiting.push_front(reading);
         }
-        // A start or an outage must not keep its room for ever.
+        // Release the memory that the queue grew to during startup or an outage.
         if self.waiting.is_empty() {
             self.waiting.shrink_to(4 * DELIVERY);
         }
@@ -100,14 +103,14 @@ impl Backlog {
         Some((self.last, &sent.readings))
     }
 
-    /// This delivery stands; gives it back.
+    /// Removes a delivery that was committed, and returns its readings.
     pub fn taken(&mut self, number: u64) -> Vec<Reading> {
         let readings = self.sent.remove(&number).map(|sent| sent.readings).unwrap_or_default();
         self.sent_readings -= readings.len();
         readings
     }
 
-    /// This delivery has to go again.
+    /// Requeues the readings of a delivery in their original order.
     pub fn back(&mut self, number: u64) {
         let Some(Sent { numbers, readings }) = self.sent.remove(&number) else { return };
         self.sent_readings -= readings.len();
@@ -115,7 +118,8 @@ impl Backlog {
         self.waiting.make_contiguous().sort_by_key(|(number, _)| *number);
     }
 
-    /// The connection is over: all that is not acknowledged has to go again, to whoever judges next.
+    /// Handles a lost connection by requeueing all unacknowledged readings for whichever data server accepts
+    /// them next.
     pub fn lost(&mut self) {
         for Sent { numbers, readings } in std::mem::take(&mut self.sent).into_values() {
             self.waiting.extend(numbers.into_iter().zip(readings));
@@ -125,8 +129,8 @@ impl Backlog {
         self.judged.clear();
     }
 
-    /// Gives back, in order, what does not stand yet and is not this judge's any more. What it has taken all the same
-    /// counts once.
+    /// Removes and returns, in order, the uncommitted readings for which `is_owned` is false because this
+    /// data server no longer owns them. If it commits some of them anyway, they are deduplicated.
     pub fn take_back(&mut self, is_his: impl Fn(&Reading) -> bool) -> Vec<Reading> {
         let mut goes = Vec::new();
         for sent in self.sent.values_mut() {
@@ -166,7 +170,7 @@ mod tests {
         let mut backlog = Backlog::default();
         (1..=5).for_each(|slot| backlog.push(reading(7, slot)));
         backlog.push(reading(8, 1));
-        assert_eq!(backlog.delivery(), None, "nobody judges yet");
+        assert_eq!(backlog.delivery(), None, "no shard is accepted yet");
         backlog.judges(&[7]);
         assert_eq!(backlog.delivery().map(|(number, readings)| (number, readings.len())), Some((1, 5)));
         assert_eq!(backlog.delivery(), None);
@@ -179,7 +183,7 @@ mod tests {
             (1..=5).map(|slot| reading(7, slot)).chain([reading(8, 1), reading(7, 6)]).collect();
         assert_eq!((number, again), (3, &wanted[..]));
         backlog.taken(2);
-        assert_eq!(backlog.len(), 7, "an answer of the old connection means nothing");
+        assert_eq!(backlog.len(), 7, "an acknowledgement from the old connection must be ignored");
         backlog.back(3);
         assert_eq!(backlog.take_back(|reading| reading.shard() == 8).len(), 6);
         assert_eq!(backlog.delivery().map(|(number, readings)| (number, readings.len())), Some((4, 1)));
@@ -207,7 +211,7 @@ mod tests {
             readings.iter().map(slot).collect()
         };
         assert_eq!(backlog.delivery().map(|(_, readings)| slots(readings)), Some(vec![1, 1, 2, 2, 3]));
-        // On its way to one who does not judge it any more.
+        // Some readings are in flight to a data server that no longer owns their shard.
         backlog.push(reading(7, 4));
         assert_eq!(slots(&backlog.take_back(|reading| reading.shard() == 8)), [1, 2, 3, 4]);
         assert_eq!((backlog.len(), backlog.taken(3).len(), backlog.len()), (2, 2, 0));

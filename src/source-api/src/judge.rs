@@ -1,4 +1,5 @@
-//! A source's way to the judge: connects again after every end, and delivers again what does not stand yet.
+//! A source's client for the data server. It reconnects after every disconnect and redelivers uncommitted
+//! readings.
 
 use crate::{
     AgentChecks, Backlog, ClusterReport, Frames, Named, Reading, Report, ToJudge, ToSource, VERSION,
@@ -19,22 +20,23 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Pause before the next try to reach the judge; doubled up to the longest one on the way to another node.
+/// Initial and maximum delay before reconnecting. The delay doubles only for a data server on another node.
 const AGAIN: Duration = Duration::from_millis(50);
 const LONGEST: Duration = Duration::from_secs(1);
-/// How long it may take to answer a new connection.
+/// Timeout for the data server to respond to a new connection.
 const ANSWER: Duration = Duration::from_secs(10);
-/// Messages on their way to the judge.
+/// Capacity of the queue of outgoing messages.
 const UNDER_WAY: usize = 64;
-/// Messages of the judge that are read ahead. Few: unpacked, a shard's checks take several times the room.
+/// Number of incoming messages to read ahead. Kept small because a shard's checks take several times more
+/// memory once decoded.
 const READ_AHEAD: usize = 4;
 
-/// How a judge is reached.
+/// The route to a data server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// By its socket.
+    /// The data server on this node, through its socket.
     Here(PathBuf),
-    /// On the node of this number, through this node's relay.
+    /// The data server on the node with this ID, through this node's relay socket.
     Through(PathBuf, u64),
 }
 
@@ -55,29 +57,30 @@ impl fmt::Display for Way {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Way::Here(socket) => write!(f, "at {}", socket.display()),
-            Way::Through(relay, node) => write!(f, "of node {node} through {}", relay.display()),
+            Way::Through(relay, node) => write!(f, "on node {node} through {}", relay.display()),
         }
     }
 }
 
-/// What the judge said, and what became of the way to it.
+/// A message from the data server, or a change in the state of the connection.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Heard {
-    /// It is there, and will say anew what is to be found out.
+    /// The connection is established. The data server will resend all check assignments.
     Met,
-    /// It is away, for this reason. Readings wait.
+    /// The data server is unreachable, for the given reason. Readings stay queued.
     Lost(String),
-    /// It takes readings of these shards.
+    /// The data server accepts readings for these shards.
     Judges(Vec<u16>),
-    /// These shards leave it: end their checks, then call [`Judge::finish`].
+    /// These shards are moving away from the data server. Stop their checks, then call
+    /// [`DataServerClient::finish`].
     Leaving(Vec<u16>),
-    /// All checks of these shards.
+    /// The complete check assignments of these shards.
     Shards(Vec<(u16, Vec<AgentChecks>)>),
-    /// All checks of these agents.
+    /// The complete check assignments of these agents.
     Agents(Vec<AgentChecks>),
-    /// These readings stand.
+    /// These readings have been committed.
     Taken(Vec<Reading>),
-    /// Some readings have to go again.
+    /// Some readings were requeued for redelivery.
     Back,
 }
 
@@ -87,14 +90,14 @@ enum Event {
     Said(ToSource),
 }
 
-/// The judge, as a source sees it.
+/// A source's connection to a data server.
 pub struct Judge {
     backlog: Backlog,
     events: mpsc::Receiver<Event>,
     out: Option<mpsc::Sender<Vec<u8>>>,
-    /// Messages that go before the next readings.
+    /// Control messages, which are sent before any further readings.
     first: VecDeque<Vec<u8>>,
-    /// The newest of its kind; an older one says nothing any more.
+    /// The latest unsent list of long-running checks. A newer list replaces it.
     under_way: Option<Vec<u8>>,
     wants: Vec<u16>,
     finished: Vec<u16>,
@@ -104,13 +107,13 @@ pub struct Judge {
 
 impl fmt::Debug for Judge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Judge").field("backlog", &self.backlog.len()).finish_non_exhaustive()
+        f.debug_struct("DataServerClient").field("backlog", &self.backlog.len()).finish_non_exhaustive()
     }
 }
 
 impl Judge {
-    /// The one that is reached this way. `source` names the kind of source, and `node` where it runs. Ends when the value
-    /// goes.
+    /// Creates a client that connects over `route` in the background. `source` is the type of source, and
+    /// `node` is the name of the node that it runs on. The connection is closed when the client is dropped.
     pub fn open(way: Way, source: &str, node: &str) -> Judge {
         let (to, events) = mpsc::channel(READ_AHEAD);
         let end = CancellationToken::new();
@@ -129,12 +132,12 @@ impl Judge {
         }
     }
 
-    /// The next thing that happens. May be cancelled.
+    /// Waits for the next event. This method is cancel safe.
     pub async fn hear(&mut self) -> Heard {
         std::future::poll_fn(|context| self.poll_hear(context)).await
     }
 
-    /// The same, for whoever listens to several.
+    /// Polls for the next event, for callers that multiplex several clients.
     pub fn poll_hear(&mut self, context: &mut Context<'_>) -> Poll<Heard> {
         loop {
             let Some(event) = ready!(self.events.poll_recv(context)) else { return Poll::Pending };
@@ -173,7 +176,7 @@ impl Judge {
         }
     }
 
-    /// The checks of these shards are this source's to run.
+    /// Sets the shards whose checks this source runs.
     pub fn want(&mut self, shards: Vec<u16>) {
         if self.wants != shards {
             self.wants = shards;
@@ -181,12 +184,12 @@ impl Judge {
         }
     }
 
-    /// Takes a reading; [`send`](Self::send) lets it go.
+    /// Queues a reading. Call [`send`](Self::send) to transmit it.
     pub fn push(&mut self, reading: Reading) {
         self.backlog.push(reading);
     }
 
-    /// Takes values of an agent by name, found at this time (Unix seconds).
+    /// Queues a report for the named agent, with values measured at `time` (Unix seconds).
     pub fn report(&mut self, agent: &str, time: i64, values: Vec<Named>) {
         self.reports += 1;
         self.push(Reading::Report(Report { number: self.reports, agent: agent.to_owned(), time, values }));
@@ -198,24 +201,24 @@ impl Judge {
         self.push(Reading::Cluster(ClusterReport { number: self.reports, time, measurements }));
     }
 
-    /// Checks that take long and are still under way.
+    /// Queues the list of long-running checks that are still in progress.
     pub fn under_way(&mut self, checks: &[(u16, ModuleId)]) {
         if self.out.is_none() {
             return;
         }
         match frame(&ToJudge::UnderWay(Cow::Borrowed(checks))) {
             Ok(message) => self.under_way = Some(message),
-            Err(error) => tracing::error!(%error, "the judge cannot be told"),
+            Err(error) => tracing::error!(%error, "cannot encode a message for the data server"),
         }
     }
 
-    /// No more readings of these shards come after those that it was given.
+    /// Declares that no readings for these shards will follow those already queued.
     pub fn finish(&mut self, shards: &[u16]) {
         self.finished.extend(shards);
         self.send();
     }
 
-    /// Lets readings go as far as the judge takes them.
+    /// Sends queued messages and readings, as far as the data server accepts them.
     pub fn send(&mut self) {
         let Some(out) = self.out.clone() else { return };
         while let Ok(permit) = out.try_reserve() {
@@ -225,7 +228,7 @@ impl Judge {
                 match frame(&ToJudge::Readings { number, readings: Cow::Borrowed(readings) }) {
                     Ok(message) => permit.send(message),
                     Err(error) => {
-                        tracing::error!(%error, "readings cannot be delivered and are dropped");
+                        tracing::error!(%error, "cannot encode readings; dropping them");
                         self.backlog.taken(number);
                     }
                 }
@@ -239,17 +242,17 @@ impl Judge {
         }
     }
 
-    /// Readings that do not stand yet.
+    /// Returns the number of uncommitted readings.
     pub fn backlog(&self) -> usize {
         self.backlog.len()
     }
 
-    /// Readings that have not left yet.
+    /// Returns the number of readings that have not been sent yet.
     pub fn waiting(&self) -> usize {
         self.backlog.waiting()
     }
 
-    /// Takes back readings that do not stand yet and are not this judge's any more.
+    /// Removes and returns the uncommitted readings that this data server no longer owns.
     pub fn take_back(&mut self, is_his: impl Fn(&Reading) -> bool) -> Vec<Reading> {
         self.backlog.take_back(is_his)
     }
@@ -267,16 +270,16 @@ impl Judge {
         }
         match frame(order) {
             Ok(message) => self.first.push_back(message),
-            Err(error) => tracing::error!(%error, "the judge cannot be told"),
+            Err(error) => tracing::error!(%error, "cannot encode a message for the data server"),
         }
     }
 }
 
-/// Keeps a connection for as long as somebody listens.
+/// Keeps a connection open, reconnecting as needed, until the client is dropped.
 async fn keep(way: Way, source: String, node: String, events: mpsc::Sender<Event>) {
     let mut run = [0; 16];
     if aws_lc_rs::rand::fill(&mut run).is_err() {
-        tracing::error!("the system gives no random numbers; no reading can be delivered");
+        tracing::error!("the system's random number generator failed; no readings can be delivered");
         return;
     }
     let (source, node) = (Cow::Borrowed(&*source), Cow::Borrowed(&*node));
@@ -285,13 +288,13 @@ async fn keep(way: Way, source: String, node: String, events: mpsc::Sender<Event
     loop {
         let mut met = false;
         let why = match way.go().await {
-            Err(error) => format!("cannot reach the judge {way}: {error}"),
+            Err(error) => format!("cannot reach the data server {way}: {error}"),
             Ok(stream) => match talk(stream, &hello, &events, &mut met).await {
-                Ok(()) => "the judge has closed the connection".to_owned(),
+                Ok(()) => "the data server closed the connection".to_owned(),
                 Err(error) => error.to_string(),
             },
         };
-        // The same again and again is said once.
+        // Report a recurring error only once.
         if (met || told != why) && events.send(Event::Lost(why.clone())).await.is_err() {
             return;
         }
@@ -304,7 +307,7 @@ async fn keep(way: Way, source: String, node: String, events: mpsc::Sender<Event
     }
 }
 
-/// One connection, to its end. `met`: the judge has answered.
+/// Runs one connection until it ends. Sets `connected` once the handshake has succeeded.
 async fn talk(
     stream: UnixStream,
     hello: &ToJudge<'_>,
@@ -337,7 +340,7 @@ async fn talk(
         }
         Ok(())
     };
-    // Whichever ends first ends both.
+    // Stop both directions as soon as either one ends.
     tokio::select! {
         ended = hears => ended,
         ended = write(writes, messages) => ended,

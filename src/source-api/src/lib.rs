@@ -1,12 +1,13 @@
-//! The contract between the judge of a shard and the sources of readings: what a source is told to find out, what it
-//! delivers, and how that is acknowledged.
+//! The protocol between a shard's data server and the sources of readings: the checks assigned to a source,
+//! the readings that it delivers, and their acknowledgement.
 //!
-//! A source holds no state of modules and knows no database. It keeps a reading until the judge says that it stands, and
-//! delivers it again after every interruption; a check's slot, or a report's number, makes it count once.
+//! A source holds no module state and has no database access. It keeps each reading until the data server
+//! confirms that it is committed, and redelivers it after every interruption. Readings are deduplicated by
+//! the check's slot or the report's number.
 //!
 //! ```text
-//! source ── wants these shards, readings ──► judge
-//!        ◄── checks of the shards, taken ───
+//! source ── shard subscription, readings ──────────► data server
+//!        ◄── check assignments, acknowledgements ───
 //! ```
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -23,13 +24,14 @@ pub use wire::{Frames, WireError, frame};
 
 use std::path::{Path, PathBuf};
 
-/// The socket through which the judges of other nodes are reached from the node whose `node.sock` this is.
+/// Returns the path of the relay socket, through which the data servers of other nodes are reached.
+/// `node_socket` is the path of this node's `node.sock`.
 pub fn relay_beside(node_socket: &Path) -> PathBuf {
     node_socket.parent().unwrap_or_else(|| Path::new("")).join("relay/readings.sock")
 }
 
-/// The judge's socket on the node whose `node.sock` this is. It has a folder of its own: there its server may make it, and
-/// other users may not.
+/// Returns the path of the data server's socket, given the path of the node's `node.sock`. The socket has its
+/// own directory, in which only the data server's user may create it.
 pub fn socket_beside(node_socket: &Path) -> PathBuf {
     node_socket.parent().unwrap_or_else(|| Path::new("")).join("judge/readings.sock")
 }

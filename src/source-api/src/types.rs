@@ -1,105 +1,110 @@
-//! What travels between a source and the judge.
+//! The messages exchanged between a source and the data server.
 
 use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement};
 use elpis_monitor::{AgentId, Check, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Version of everything here; a peer with another one is refused with both numbers named.
+/// The protocol version. A peer with a different version is rejected with an error that names both versions.
 pub const VERSION: u16 = 1;
 
-/// From a source.
+/// A message from a source to the data server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToJudge<'a> {
     /// The first message.
     Hello {
-        /// [`VERSION`].
+        /// The source's [`VERSION`].
         version: u16,
-        /// Name of the kind of source, as in a log.
+        /// The type of source, as it appears in logs.
         source: Cow<'a, str>,
-        /// Name of its node.
+        /// The name of the source's node.
         node: Cow<'a, str>,
-        /// Random, another one for each process: numbers of its reports count within it.
+        /// A random ID that differs for each process. Report numbers are unique within it.
         run: [u8; 16],
     },
-    /// The checks of these shards are this source's to run, and those of no others.
+    /// Sets the shards whose checks this source runs, replacing the previous set.
     Wants(Cow<'a, [u16]>),
-    /// Readings, in order for each module.
+    /// A delivery of readings, in order for each module.
     Readings {
-        /// Names the delivery in its answer.
+        /// Identifies the delivery in the data server's response.
         number: u64,
-        /// What was found.
+        /// The delivered readings.
         readings: Cow<'a, [Reading]>,
     },
-    /// Checks that take long and are still under way, all of them each time: their silence says nothing.
+    /// The complete list of long-running checks that are still in progress. Their missing results must not be
+    /// treated as a lack of data.
     UnderWay(Cow<'a, [(u16, ModuleId)]>),
-    /// Nothing more comes of these shards.
+    /// The source will send no more readings for these shards.
     Finished(Cow<'a, [u16]>),
 }
 
-/// From the judge.
+/// A message from the data server to a source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToSource {
     /// The first message.
     Welcome {
-        /// [`VERSION`].
+        /// The data server's [`VERSION`].
         version: u16,
     },
-    /// Readings of these shards can be delivered from now on.
+    /// The data server now accepts readings for these shards.
     Judges(Vec<u16>),
-    /// These shards leave: finish what is under way, and say so.
+    /// These shards are moving away. The source must finish their running checks and reply with
+    /// [`ToDataServer::Finished`].
     Leaving(Vec<u16>),
-    /// All checks of these shards.
+    /// The complete check assignments of these shards.
     Shards(Vec<(u16, Vec<AgentChecks>)>),
-    /// All checks of these agents as they are now; without any, the agent has none any more.
+    /// The current check assignments of these agents. An empty list means that the agent no longer has any
+    /// checks.
     Agents(Vec<AgentChecks>),
-    /// This delivery stands in the database.
+    /// The delivery with this number has been committed to the database.
     Taken(u64),
-    /// Of this delivery something is judged elsewhere by now.
+    /// The delivery with this number must be resent, because some of its readings now belong to another data
+    /// server.
     Back(u64),
 }
 
-/// What a source has to know of an agent.
+/// The checks of one agent, with the agent details that a source needs to run them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AgentChecks {
-    /// Which.
+    /// The agent's ID.
     pub agent: AgentId,
-    /// Its shard.
+    /// The agent's shard.
     pub shard: u16,
-    /// Its main address.
+    /// The agent's main address.
     pub address: String,
-    /// Checks that are to run.
+    /// The checks to run.
     pub checks: Vec<Order>,
 }
 
-/// A check to run.
+/// A check that is assigned to a source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
-    /// Which.
+    /// The module's ID.
     pub module: ModuleId,
-    /// Its type.
+    /// The module's type.
     pub module_type: ModuleType,
-    /// Seconds between two slots.
+    /// Interval between two slots, in seconds.
     pub interval_s: u32,
-    /// Newest slot that is recorded, Unix seconds.
+    /// The latest recorded slot, in Unix seconds.
     pub last_slot: i64,
-    /// What to ask, and whom.
+    /// The check's target and parameters.
     pub check: Check,
 }
 
-/// Something that was found out.
+/// Data that a source has collected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reading {
-    /// By a check that the judge gave.
+    /// The result of a check that the data server assigned.
     Check(Checked),
-    /// By somebody who knows the agent by its name.
+    /// Values for an agent that is identified by name.
     Report(Report),
-    /// By self-monitoring. A data server of an earlier version closes the connection when it receives one.
+    /// Self-monitoring data. A data server of an earlier version closes the connection when it receives this
+    /// variant.
     Cluster(ClusterReport),
 }
 
 impl Reading {
-    /// Where it is judged.
+    /// Returns the shard that the reading belongs to.
     pub fn shard(&self) -> u16 {
         match self {
             Reading::Check(checked) => checked.shard,
@@ -109,53 +114,54 @@ impl Reading {
     }
 }
 
-/// The result of a check. Its slot makes it count once.
+/// The result of a check. It is deduplicated by its slot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Checked {
-    /// Which check.
+    /// The ID of the checked module.
     pub module: ModuleId,
-    /// Its agent's shard.
+    /// The shard of the module's agent.
     pub shard: u16,
-    /// The due time that it answers for, Unix seconds.
+    /// The scheduled time that this result belongs to, in Unix seconds.
     pub slot: i64,
-    /// A person asked for this run.
+    /// Whether a user requested this run.
     pub forced: bool,
-    /// The value as text, or why there is none.
+    /// The value as text, or the reason why there is none.
     pub found: Result<String, String>,
-    /// What is to be said of a value; may be empty.
+    /// A note about the value. May be empty.
     pub note: String,
 }
 
-/// Values of an agent by name. Who is not there yet is made as for an agent's file. Its number makes it count once.
+/// Values for an agent that is identified by name. Missing agents and modules are created as they are for an
+/// XML report. The report is deduplicated by its number.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// Unique within the source's run.
+    /// The report's number, unique within the source's run.
     pub number: u64,
-    /// Name of the agent.
+    /// The agent's name.
     pub agent: String,
-    /// When it was found, Unix seconds.
+    /// Time of measurement, in Unix seconds.
     pub time: i64,
-    /// Its values.
+    /// The agent's values.
     pub values: Vec<Named>,
 }
 
-/// A complete report of the built-in agent. Its number makes it count once.
+/// A complete report of the built-in agent. It is deduplicated by its number.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterReport {
-    /// Unique within the source's run.
+    /// The report's number, unique within the source's run.
     pub number: u64,
-    /// When it was measured, Unix seconds.
+    /// Time of measurement, in Unix seconds.
     pub time: i64,
-    /// One entry for each module that applies now.
+    /// One entry for each module that currently applies.
     pub measurements: Vec<Measurement>,
 }
 
-/// A value by the name of its module.
+/// A value for a module that is identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Named {
-    /// Name of the module.
+    /// The module's name.
     pub module: String,
-    /// Type that a new one gets, as `generic_data`; empty = that.
+    /// The type to use if the module has to be created. Empty means `generic_data`.
     pub module_type: String,
     /// The value as text.
     pub value: String,

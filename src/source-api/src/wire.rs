@@ -1,35 +1,37 @@
-//! Frames on the socket: a length of four bytes, then the message.
+//! Message framing on the socket: a four-byte length followed by the message.
 
 use serde::{Serialize, de::DeserializeOwned};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Largest message. A shard's checks travel whole, and an agent may have 65,535 of them.
+/// Maximum message size, in bytes. A shard's checks are sent in one message, and one agent can have 65,535
+/// checks.
 const LARGEST: usize = 64 << 20;
 
-/// Why a connection between a source and its judge ended.
+/// The reason why a connection between a source and a data server ended.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// The connection.
-    #[error("the connection broke: {0}")]
+    /// The connection failed.
+    #[error("the connection failed: {0}")]
     Io(#[from] io::Error),
-    /// Its other end.
-    #[error("a message cannot be read: {0}; is the other end of another version?")]
+    /// The peer sent a message that cannot be decoded.
+    #[error("cannot decode a message: {0}; the peer may be running a different version")]
     Malformed(#[from] postcard::Error),
-    /// A length that no message has.
-    #[error("a message of {0} bytes was announced, {LARGEST} are possible")]
+    /// A message exceeds the maximum size.
+    #[error("a message of {0} bytes exceeds the limit of {LARGEST} bytes")]
     TooLarge(usize),
-    /// Another version.
-    #[error("the other end speaks version {theirs}, this program version {ours}; update both")]
+    /// The peer uses a different protocol version.
+    #[error("the peer uses protocol version {theirs}, but this process uses version {ours}; update both to the \
+     same version")]
     Version {
-        /// Of the other end.
+        /// The peer's version.
         theirs: u16,
-        /// Of this program.
+        /// This process's version.
         ours: u16,
     },
 }
 
-/// A message as bytes for the socket.
+/// Encodes a message as a length-prefixed frame.
 pub fn frame(message: &impl Serialize) -> Result<Vec<u8>, WireError> {
     let mut bytes = postcard::to_extend(message, vec![0; 4])?;
     let length = bytes.len() - 4;
@@ -38,7 +40,7 @@ pub fn frame(message: &impl Serialize) -> Result<Vec<u8>, WireError> {
     Ok(bytes)
 }
 
-/// Reads messages from a stream, with one buffer for all.
+/// Reads framed messages from a stream, reusing one buffer.
 #[derive(Debug)]
 pub struct Frames<R> {
     stream: R,
@@ -46,12 +48,13 @@ pub struct Frames<R> {
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// Of this stream.
+    /// Creates a reader for `stream`.
     pub fn new(stream: R) -> Frames<R> {
         Frames { stream, buffer: Vec::new() }
     }
 
-    /// The next message; `None` = the other end has closed. Not to be cancelled: half a message would be lost.
+    /// Reads the next message, or returns `None` if the peer has closed the connection. This method is not
+    /// cancel safe: a partially read message would be lost.
     pub async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, WireError> {
         let length = match self.stream.read_u32().await {
             Ok(length) => length as usize,
@@ -61,14 +64,14 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         if length > LARGEST {
             return Err(WireError::TooLarge(length));
         }
-        // Grows with what really comes, not with what was announced.
+        // Grow the buffer as data arrives, rather than trusting the announced length.
         self.buffer.clear();
         (&mut self.stream).take(length as u64).read_to_end(&mut self.buffer).await?;
         if self.buffer.len() < length {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         let message = postcard::from_bytes(&self.buffer)?;
-        // One large message must not keep its room for ever.
+        // Release the buffer after an unusually large message.
         if self.buffer.capacity() > 1 << 20 {
             self.buffer = Vec::new();
         }

@@ -1,7 +1,9 @@
-//! Sources of readings: servers that find something out and leave the rest to the judge of the agent's shard.
+//! Sources of readings: services that collect data and leave its evaluation to the data server that owns the
+//! agent's shard.
 //!
-//! A source is a folder here. It gets the judge's side from `elpis-source-api`: checks that it was given, or agents' and
-//! modules' names, are all it knows. Invariant: no state of a module, no rule of monitoring, no SQL in this crate.
+//! Each source is a module of this crate, and talks to the data server through `elpis-source-api`. A source
+//! knows only its assigned checks, or the names of agents and modules. Invariant: this crate contains no
+//! module state, no monitoring rules and no SQL.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 

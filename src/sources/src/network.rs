@@ -1,7 +1,8 @@
-//! The network server: runs the checks that the judges of its shards give it, each once a slot, and delivers what it finds.
+//! The network server. It runs the checks that the data servers of its shards assign to it, once per slot,
+//! and delivers the results.
 //!
-//! One loop owns the schedule; probes run beside it and report back through a bounded channel. While the judge is away the
-//! checks go on, and their results wait.
+//! A single loop owns the schedule. Probes run in separate tasks and return their results through a bounded
+//! channel. While a data server is unreachable, checks continue and their results are queued.
 
 mod checks;
 mod engine;
@@ -13,28 +14,28 @@ use engine::Engine;
 use std::path::PathBuf;
 use tokio_util::sync::CancellationToken;
 
-/// What a network server is told at its start.
+/// Startup configuration of the network server.
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
-    /// `node.sock`.
+    /// Path of `node.sock`.
     pub socket: PathBuf,
-    /// Time limits, tries and bounds of probes.
+    /// Timeouts, attempt counts and concurrency limits for probes.
     pub limits: elpis_probe::Limits,
-    /// Probes begun and not yet taken in.
+    /// Maximum number of probes that have started but whose results have not been processed yet.
     pub in_flight: usize,
 }
 
 impl NetworkConfig {
-    /// Usual bounds.
+    /// Creates a configuration with the default limits.
     pub fn new(socket: PathBuf) -> NetworkConfig {
         NetworkConfig { socket, limits: elpis_probe::Limits::default(), in_flight: 8192 }
     }
 }
 
-/// Runs until it is told to stop.
+/// Runs the network server until `stop` is cancelled.
 ///
 /// # Errors
-/// Without a node agent, and when another process takes its place.
+/// If it cannot connect to the node daemon, or another process registers as this node's network server.
 pub async fn run(config: NetworkConfig, stop: CancellationToken) -> Result<(), LinkError> {
     let connected = stop.run_until_cancelled(Link::connect(&config.socket, Role::NetworkServer)).await;
     let Some(link) = connected.transpose()? else { return Ok(()) };

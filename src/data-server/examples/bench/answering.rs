@@ -1,4 +1,5 @@
-//! A Tentacle server that only answers: what the product's is measured by. A process of its own, as that one is.
+//! A Tentacle server that acknowledges files without storing them: the baseline for the real Tentacle server.
+//! Like the real one, it runs in its own process.
 
 use crate::process::Process;
 use anyhow::{Context, Result};
@@ -12,10 +13,10 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-/// How often it looks whether the bench is still there.
+/// Interval between checks that the parent benchmark process is still running.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Starts it; with a folder for its certificate it speaks TLS alone.
+/// Starts the null server. If `certificates` names a directory for its certificate, it accepts only TLS.
 pub(crate) fn start(address: SocketAddr, certificates: Option<&Path>) -> Result<Process> {
     let address = address.to_string();
     let mut arguments: Vec<&OsStr> = vec!["--answer".as_ref(), address.as_ref()];
@@ -25,7 +26,8 @@ pub(crate) fn start(address: SocketAddr, certificates: Option<&Path>) -> Result<
     Process::start(&std::env::current_exe()?, &arguments)
 }
 
-/// Serves until the bench ends. Certificate and settings are those of the product's server.
+/// Serves until the benchmark exits. Uses the same kind of certificate and the same TLS settings as the real
+/// server.
 pub(crate) async fn serve(address: SocketAddr, certificates: Option<&Path>) -> Result<()> {
     let acceptor = match certificates {
         Some(folder) => {
@@ -71,7 +73,7 @@ async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()> {
         let size = line.trim_end().rsplit(' ').next().and_then(|size| size.parse().ok());
         stream.write_all(b"SEND OK\n").await?;
         stream.flush().await?;
-        content.resize(size.context("an offer without a size")?, 0);
+        content.resize(size.context("the SEND request has no size")?, 0);
         stream.read_exact(&mut content).await?;
         stream.write_all(b"SEND OK\n").await?;
         stream.flush().await?;

@@ -1,4 +1,5 @@
-//! The statements of a batch alone: same tables, columns, fence and transport, no files and no rules.
+//! Baseline that runs only the SQL statements of a batch. It uses the data server's tables, columns, fence
+//! and transport, but parses no reports and evaluates nothing.
 
 use anyhow::{Result, anyhow};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -14,7 +15,7 @@ const EACH: Duration = Duration::from_secs(4);
 
 type Modules = Vec<(AgentId, Vec<ModuleId>)>;
 
-/// Best values a second of all combinations.
+/// Returns the highest rate, in values per second, over all combinations of connection count and batch size.
 pub(crate) async fn best(db: &TestDb) -> Result<f64> {
     let rows = db.rows("SELECT id_agent, id_agent_module FROM tagent_module ORDER BY 1, 2").await;
     let mut agents: Modules = Vec::new();
@@ -29,7 +30,7 @@ pub(crate) async fn best(db: &TestDb) -> Result<f64> {
     let store = db.store().await.map_err(|e| anyhow!(e))?;
     let writer = Writer { name: "bench/bare".into(), session: 1, incarnation: 1 };
     store.register(&writer).await?;
-    // With both, values go into the agents' rows, as the data server has them.
+    // These two calls make the store write values into the agents' rows, as it does for the data server.
     store.set_values_known(true);
     store.settings().await?;
     let mut best = 0.0f64;
@@ -37,7 +38,7 @@ pub(crate) async fn best(db: &TestDb) -> Result<f64> {
         for rows in ROWS {
             let run = i64::try_from(turn * 10_000 + rows)?;
             let rate = measure(&store, &writer, &agents, connections, rows, run).await?;
-            println!("bare statements, {connections} connections of {rows} rows: {rate:.0} values/s");
+            println!("raw SQL, {connections} connections, {rows} rows per batch: {rate:.0} values/s");
             best = best.max(rate);
         }
     }
@@ -62,7 +63,7 @@ async fn measure(
                 let mut batch = Batch::new(writer.clone());
                 while batch.rows.len() < rows {
                     let (agent, modules) = &part[at];
-                    // Seconds that no earlier run used, on top of what the files brought.
+                    // Use timestamps that are later than those of the reports and unused by earlier runs.
                     add(&mut batch, *agent, modules, 1_900_000_000 + run * 1_000 + pass);
                     (at, pass) = if at + 1 == part.len() { (0, pass + 1) } else { (at + 1, pass) };
                 }
@@ -79,7 +80,7 @@ async fn measure(
     Ok(written as f64 / begin.elapsed().as_secs_f64())
 }
 
-/// What one file of an agent makes.
+/// Adds the writes that one report of an agent causes.
 fn add(batch: &mut Batch, agent: AgentId, modules: &[ModuleId], time: i64) {
     let mut key = [0; 32];
     key.copy_from_slice(digest(&SHA256, format!("{agent} {time}").as_bytes()).as_ref());

@@ -1,11 +1,11 @@
-//! Two programs, measured in turns on one machine: their rates as ratios.
+//! Compares the rates of two builds that were measured alternately on the same machine.
 
 use crate::report::{Report, percentile};
 
-/// Prints the median of each rate, and this program's as a part of the other one's.
+/// Prints the median of each rate for both builds, and the ratio of this build to the baseline.
 pub(crate) fn print(theirs: &[Report], ours: &[Report]) {
     println!(
-        "\n| rate, median of {} turns | the other one | this one | ratio |\n|---|---|---|---|",
+        "\n| rate, median of {} rounds | baseline | this build | ratio |\n|---|---|---|---|",
         ours.len()
     );
     for (what, _) in ours.first().map_or(&[][..], |report| &report.rates) {

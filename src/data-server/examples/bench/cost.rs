@@ -1,5 +1,6 @@
-//! The same spool through one database and through three that acknowledge, with and without the gate: what redundancy
-//! costs in values a second. All nodes share this machine's processors and disk.
+//! Measures the cost of database redundancy in values per second. The same spool is drained into a single
+//! database and into three with semi-synchronous replication, with and without the database proxy. All nodes
+//! share this machine's CPUs and disk.
 
 use crate::data::Bench;
 use crate::files::MODULES;
@@ -14,12 +15,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Turns of each way, alternating: a machine's speed drifts.
+/// Number of rounds per route. Routes alternate because the machine's speed drifts.
 const TURNS: usize = 3;
-/// Until all copies acknowledge.
+/// Timeout for all replicas to join the ack set.
 const WELL: Duration = Duration::from_secs(120);
 
-/// A development cluster whose nodes run the database; it ends with the value.
+/// A development cluster whose nodes run the database. It is shut down on drop.
 struct Cluster<'a> {
     program: &'a Path,
     folder: tempfile::TempDir,
@@ -31,26 +32,26 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     drop(one);
     let three = Cluster::up(program, 3).await?;
     let primary = three.primary().await?;
-    let other = ["n1", "n2", "n3"].into_iter().find(|node| **node != primary).context("no other node")?;
+    let other = ["n1", "n2", "n3"].into_iter().find(|node| **node != primary).context("the cluster has no node other than the primary")?;
     let [direct, local, remote] = three.measure(files, &[&primary, other]).await?[..] else {
-        anyhow::bail!("three ways were to be measured")
+        anyhow::bail!("expected measurements for three routes")
     };
-    let [single, gate] = alone[..] else { anyhow::bail!("two ways were to be measured") };
+    let [single, gate] = alone[..] else { anyhow::bail!("expected measurements for two routes") };
     let less = |rate: f64, than: f64| 100.0 * (1.0 - rate / than);
     let mut row = |what: &str, bar: &str, rate: f64, than: f64, most: f64| {
         let cost = less(rate, than);
         report.row(what, bar, format!("{rate:.0} of {than:.0} values/s: {cost:.1} % less"), cost <= most);
     };
-    row("one node, through its gate against straight to its database", "5 % less", gate, single, 5.0);
+    row("one node, through its database proxy vs. direct", "5 % less", gate, single, 5.0);
     row(
-        "three nodes, through the gate of the primary's node against straight",
+        "three nodes, through the primary node's database proxy vs. direct",
         "5 % less",
         local,
         direct,
         5.0,
     );
-    row("three nodes, through another node's gate (TLS) against straight", "10 % less", remote, direct, 10.0);
-    row("three nodes that acknowledge against one, both straight", "reported", direct, single, 100.0);
+    row("three nodes, through another node's database proxy (TLS) vs. direct", "10 % less", remote, direct, 10.0);
+    row("three nodes with semi-synchronous replication vs. one node, both direct", "reported", direct, single, 100.0);
     Ok(())
 }
 
@@ -65,20 +66,21 @@ impl Cluster<'_> {
             acks + 1 == nodes as usize
         };
         while !whole(&cluster.status().await?) {
-            ensure!(begin.elapsed() < WELL, "not every copy acknowledges after {} s", WELL.as_secs());
+            ensure!(begin.elapsed() < WELL, "not all replicas are in the ack set after {} s", WELL.as_secs());
             sleep(Duration::from_millis(200)).await;
         }
         Ok(cluster)
     }
 
-    /// Values a second straight to the primary, then through the gate of each of these nodes; medians.
+    /// Returns the median rates in values per second: first directly to the primary, then through the
+    /// database proxy of each given node.
     async fn measure(&self, files: u32, gates: &[&str]) -> Result<Vec<f64>> {
         let primary = self.primary().await?;
         let user = std::env::var("USER").unwrap_or_else(|_| "root".to_owned());
         let socket = self.node(&primary).join("database/gate/s");
         let db = TestDb::of("elpis", socket, &user);
         let password = std::fs::read_to_string(self.folder.path().join("db.password"))?;
-        let mut ways = vec![("straight".to_owned(), db.endpoint())];
+        let mut ways = vec![("direct".to_owned(), db.endpoint())];
         for gate in gates {
             let socket = self.node(gate).join("run/gate/db.sock");
             let url = format!("mysql://localhost/elpis?socket={}", socket.display());
@@ -88,7 +90,7 @@ impl Cluster<'_> {
                 user: "elpis-admin".into(),
                 password: Secret::new(password.trim_end()),
             };
-            ways.push((format!("gate of {gate}"), way));
+            ways.push((format!("database proxy of {gate}"), way));
         }
         let mut bench = Bench::open(self.program, db, ways[0].1.clone())?;
         bench.prepare().await?;
@@ -107,7 +109,7 @@ impl Cluster<'_> {
 
     async fn primary(&self) -> Result<String> {
         let status = self.status().await?;
-        Ok(status["database"]["primary"].as_str().context("no primary")?.to_owned())
+        Ok(status["database"]["primary"].as_str().context("the cluster has no primary")?.to_owned())
     }
 
     async fn status(&self) -> Result<Value> {

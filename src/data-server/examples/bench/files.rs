@@ -1,4 +1,4 @@
-//! Agents' files, and a spool full of them.
+//! Generates agent reports and fills a spool with them.
 
 use crate::fake::ME;
 use anyhow::Result;
@@ -9,16 +9,16 @@ use std::path::Path;
 
 pub(crate) const AGENTS: u32 = 1_000;
 pub(crate) const MODULES: u32 = 20;
-/// Threads that fill the spool: each waits for the disk.
+/// Number of threads that fill the spool. Several are needed because each blocks on disk writes.
 const THREADS: u32 = 16;
 
-/// A spool as the tentacle server keeps it.
+/// A spool in the format that the Tentacle server writes.
 pub(crate) struct Spooled {
     intake: Intake,
-    /// Files a round and agent so far; also their time.
+    /// Number of reports per agent written so far. It also determines their timestamps.
     rounds: u32,
     first_s: i64,
-    /// Each entry is to have a file of its own.
+    /// Whether to write each spool entry to its own file.
     gives_files: bool,
 }
 
@@ -29,7 +29,8 @@ impl Spooled {
         Ok(Spooled { intake, rounds: 0, first_s, gives_files: false })
     }
 
-    /// So many files of each agent, `changing` of whose modules have another value in each file.
+    /// Writes `rounds` reports per agent, in each of which `changing` modules have a new value. Returns the
+    /// number of reports.
     pub(crate) fn fill(&mut self, rounds: u32, changing: u32) -> Result<u64> {
         let first = self.rounds;
         let spooled = &*self;
@@ -65,20 +66,20 @@ impl Spooled {
         Ok(())
     }
 
-    /// For programs that do not read the journal.
+    /// Writes each entry to its own file, for older builds that do not read the journal.
     pub(crate) fn give_files(&mut self) -> Result<()> {
         self.gives_files = true;
         Ok(self.intake.tidy(true)?)
     }
 
-    /// Deletes what was handed over, as the tentacle server does.
+    /// Deletes the entries that were handed over to the data server, as the Tentacle server does.
     pub(crate) fn clear(&self) -> Result<()> {
         self.intake.delete_all(&self.intake.spool().handed_done()?)?;
         Ok(self.intake.tidy(true)?)
     }
 }
 
-/// As a software agent writes it.
+/// Returns a report in the format that a software agent writes.
 pub(crate) fn content(agent: &str, at: i64, round: u32, changing: u32) -> String {
     let mut text = String::with_capacity(8 << 10);
     let _ = write!(

@@ -1,4 +1,5 @@
-//! Senders of reports, a connection each: the same for every server that is measured.
+//! Load generator that opens one connection per report. The same generator is used for every server under
+//! test.
 
 use anyhow::{Context, Result, ensure};
 use elpis_tls::{Verifier, client};
@@ -13,35 +14,36 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// At the same time.
+/// Number of concurrent senders.
 pub(crate) const SENDERS: usize = 64;
-/// Longest time for one report.
+/// Timeout for sending one report.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Largest answer of a Zabbix server.
+/// Maximum size of a Zabbix server's response, in bytes.
 const ANSWER: u64 = 4_096;
 
-/// Name and content of the report of this number.
+/// Function that returns the file name and content of the report with the given number.
 pub(crate) type Report = fn(u32) -> (String, Vec<u8>);
 
-/// How a report is handed over.
+/// The protocol used to send a report.
 #[derive(Clone)]
 pub(crate) enum Way {
-    /// Tentacle.
+    /// Tentacle without TLS.
     Plain,
     /// Tentacle over TLS.
     Tls(TlsConnector),
-    /// To a Zabbix server, as its active agents do.
+    /// The Zabbix protocol, as used by active Zabbix agents.
     Zabbix,
 }
 
-/// Each connection with a handshake of its own: agents are started anew for each file.
+/// Returns a TLS connector that performs a full handshake for every connection, because agents start a new
+/// client process for each report.
 pub(crate) fn connector() -> Result<TlsConnector> {
     let mut config = client::that(Verifier::any())?.as_ref().clone();
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config).into())
 }
 
-/// What is sent, where and how.
+/// A workload: the server address, the protocol and the reports to send.
 #[derive(Clone)]
 pub(crate) struct Load {
     pub(crate) address: SocketAddr,
@@ -49,16 +51,16 @@ pub(crate) struct Load {
     pub(crate) report: Report,
 }
 
-/// What was taken, each acknowledged.
+/// Statistics of the reports that the server acknowledged.
 pub(crate) struct Sent {
     pub(crate) reports: u32,
     pub(crate) per_s: f64,
-    /// All but one in a hundred took no longer.
+    /// 99th percentile of the time to send one report, in milliseconds.
     pub(crate) p99_ms: f64,
 }
 
 impl Load {
-    /// Sends for so long, beginning with the report of number `first`.
+    /// Sends reports for `duration`, starting with report number `first`.
     pub(crate) async fn run(&self, time: Duration, first: u32) -> Result<Sent> {
         let next = Arc::new(AtomicU32::new(first));
         let begin = Instant::now();
@@ -84,7 +86,7 @@ impl Load {
         Ok(Sent { reports: u32::try_from(took.len())?, per_s, p99_ms: p99.as_secs_f64() * 1000.0 })
     }
 
-    /// The reports of these numbers, one after the other.
+    /// Sends the reports with the given numbers sequentially.
     pub(crate) async fn each(&self, numbers: std::ops::Range<u32>) -> Result<()> {
         for number in numbers {
             self.send(number).await?;
@@ -94,7 +96,7 @@ impl Load {
 
     async fn send(&self, number: u32) -> Result<()> {
         let report = (self.report)(number);
-        timeout(PATIENCE, self.hand_over(report)).await.context("a report was not taken within 30 s")?
+        timeout(PATIENCE, self.hand_over(report)).await.context("the server did not accept a report within 30 s")?
     }
 
     async fn hand_over(&self, (name, content): (String, Vec<u8>)) -> Result<()> {
@@ -124,7 +126,7 @@ async fn tentacle(mut stream: impl AsyncRead + AsyncWrite + Unpin, name: &str, c
     Ok(stream.flush().await?)
 }
 
-/// `ZBXD`, flags, length and JSON, both ways.
+/// Sends one Zabbix request. Request and response both consist of `ZBXD`, flags, a length and JSON.
 async fn zabbix(mut stream: TcpStream, content: &[u8]) -> Result<()> {
     let length = u64::try_from(content.len())?.to_le_bytes();
     stream.write_all(&[b"ZBXD\x01", &length[..], content].concat()).await?;
@@ -132,6 +134,6 @@ async fn zabbix(mut stream: TcpStream, content: &[u8]) -> Result<()> {
     stream.read_exact(&mut header).await?;
     let mut said = String::new();
     stream.take(ANSWER).read_to_string(&mut said).await?;
-    ensure!(said.contains("failed: 0"), "Zabbix did not take all values: {said}");
+    ensure!(said.contains("failed: 0"), "Zabbix did not accept all values: {said}");
     Ok(())
 }

@@ -1,8 +1,10 @@
-//! `make bench`: how much a data server and a network server store in a second, against what the database can do.
+//! `make bench`: measures how many values per second the data server and the network server store, compared
+//! with what the database can do.
 //!
-//! The servers are real processes of the product; the node agent is a fake that gives them all shards. The database is
-//! a private MariaDB with durable settings on the same machine, so that all of it shares the cores.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a tool for developers
+//! The servers are real Elpis processes. The node daemon is a fake that assigns all shards to them. The
+//! database is a private MariaDB instance with durable settings on the same machine, so all components share
+//! the same cores.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // developer tool
 
 mod answering;
 mod bare;
@@ -10,7 +12,7 @@ mod compare;
 mod copies;
 mod cost;
 mod data;
-#[allow(dead_code)] // the tests use the rest
+#[allow(dead_code)] // the remaining items are used by the tests
 #[path = "../../tests/data_server/fake.rs"]
 mod fake;
 mod files;
@@ -21,7 +23,7 @@ mod pages;
 mod past;
 mod process;
 mod progress;
-#[allow(dead_code)] // `make proof` uses the rest
+#[allow(dead_code)] // the remaining items are used by `make proof`
 #[path = "../../../../tests/examples/proof/report.rs"]
 mod report;
 mod rival;
@@ -39,67 +41,67 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// The product's: servers that it is measured by run in this program.
+/// The same allocator as Elpis uses, because the baseline servers run inside this program.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Files from the spool to committed samples, against bare statements
+    /// Reports from the spool to committed samples, compared with raw SQL
     Data,
-    /// Agents' files over Tentacle, a connection each
+    /// Reports over Tentacle, one connection per report
     Tentacle,
-    /// The same over TLS
+    /// Reports over Tentacle with TLS
     Tls,
-    /// The same with a second copy on another node
+    /// Reports over Tentacle with replication to a second node
     Copies,
-    /// From the agents' connections to committed samples
+    /// End to end, from agent connections to committed samples
     Whole,
-    /// What alerts on a tenth of the modules cost a data server
+    /// Data server overhead of alerts on 10 % of the modules
     Alerts,
-    /// What a data server loses while old samples move, or are thinned out
+    /// Data server slowdown while old samples are archived or downsampled
     Past,
-    /// TCP, ICMP and SNMP results stored
+    /// Rate of stored TCP, ICMP and SNMP results
     Network,
-    /// What the run ledger costs
+    /// Overhead of the run history
     Ledger,
-    /// Tentacle, data and network server with 100,000 modules
+    /// Memory usage of the Tentacle, data and network servers with 100,000 modules
     Memory,
-    /// Pages of the console with as many
+    /// Console pages with 100,000 modules
     Pages,
-    /// What the database gate and acknowledging replicas cost
+    /// Overhead of the database proxy and of semi-synchronous replicas
     Database,
 }
 
-/// Measures how much the servers store in a second; exit code 1 when a bar is missed.
+/// Measures the throughput of the servers. Exits with code 1 if a target is missed.
 #[derive(Debug, Parser)]
 struct Options {
-    /// Only these parts
+    /// Run only these parts
     #[arg(long, value_enum)]
     part: Vec<Part>,
     /// The program under test
     #[arg(long, default_value = "target/release/elpis")]
     program: PathBuf,
-    /// Another program, measured in turns with the first: prints ratios, and looks at no bar. Or the word zabbix: parts
-    /// whole, data and network against Debian's Zabbix server
+    /// Baseline build to measure alternately with the program under test; prints ratios and ignores the
+    /// targets. Specify zabbix to compare the parts whole, data and network with Debian's Zabbix server
     #[arg(long, value_name = "PROGRAM|zabbix")]
     against: Option<PathBuf>,
-    /// Turns of each of the two
+    /// Number of rounds for each side of a comparison
     #[arg(long, default_value_t = 3)]
     turns: u32,
-    /// Files of each of the 1,000 agents, all values changing; part database: half as many
+    /// Reports per agent (1,000 agents), with all values changing; the database part uses half as many
     #[arg(long, default_value_t = 40)]
     files: u32,
-    /// Seconds a kind of check is measured
+    /// Measurement time per check type, in seconds
     #[arg(long, default_value_t = 20)]
     seconds: u64,
-    /// Also write the figures as JSON here
+    /// Also write the results to this file as JSON
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Be the server that only answers, on this address
+    /// Run as the null Tentacle server on this address
     #[arg(long, hide = true)]
     answer: Option<SocketAddr>,
-    /// Folder of its certificate
+    /// Directory for the null server's certificate
     #[arg(long, hide = true)]
     certificates: Option<PathBuf>,
 }
@@ -132,15 +134,16 @@ fn main() -> Result<ExitCode> {
     }
     ensure!(
         options.json.is_none(),
-        "--json holds figures against their bars; with another program there are none"
+        "--json cannot be used with a baseline build: it records results against targets, and a \
+         comparison has none"
     );
     let against = found(against)?;
     let (mut theirs, mut ours) = (Vec::new(), Vec::new());
     for turn in 1..=options.turns {
         for (name, program, reports) in
-            [("the other one", &against, &mut theirs), ("this one", &program, &mut ours)]
+            [("baseline build", &against, &mut theirs), ("this build", &program, &mut ours)]
         {
-            println!("\n== turn {turn} of {}: {name}", options.turns);
+            println!("\n== round {turn} of {}: {name}", options.turns);
             let mut report = Report::default();
             runtime.block_on(measure(&options, program, &mut report))?;
             reports.push(report);
@@ -152,7 +155,7 @@ fn main() -> Result<ExitCode> {
 
 fn found(program: &Path) -> Result<PathBuf> {
     std::fs::canonicalize(program)
-        .with_context(|| format!("{} is not built; `make build` makes it", program.display()))
+        .with_context(|| format!("{} was not found; run `make build` first", program.display()))
 }
 
 async fn measure(options: &Options, program: &Path, report: &mut Report) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Checks against 256 loopback targets through a network server: results stored in a second.
+//! Measures how many check results per second are stored when a network server checks 256 loopback targets.
 
 use crate::fake::{NodeAgent, number};
 use crate::process::Process;
@@ -17,33 +17,34 @@ use tokio::time::sleep;
 
 pub(crate) const TARGETS: u32 = 256;
 const WARM: Duration = Duration::from_secs(6);
-/// How long all modules may take for their first results.
+/// Timeout for all modules to produce their first result.
 const FIRST: Duration = Duration::from_secs(180);
-/// Modules that have a result.
+/// Query that counts the modules that have a result.
 pub(crate) const RAN: &str = "SELECT COUNT(*) FROM tmodule_state WHERE last_slot>0";
-/// The targets' counters stand below it.
+/// OID prefix of the targets' counters.
 pub(crate) const OBJECT: &str = "1.3.6.1.2.1.2.2.1.10";
 const EXECUTIONS: &str = "SELECT COALESCE(SUM(executions), 0) FROM trun_ledger";
 
-/// Below this part of what is due, a server has fallen behind.
+/// A server has fallen behind if it stores less than this fraction of the checks that are due.
 const KEEPS_UP: f64 = 0.9;
-/// Times that what is due is doubled.
+/// Maximum number of times that the load is doubled.
 const DOUBLED: u32 = 6;
 
-/// A kind of check, and how many of it are due in a second.
+/// A check type and its load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Kind {
     pub(crate) name: &'static str,
     pub(crate) module_type: &'static str,
-    /// Modules of each target, one run a second each: at first.
+    /// Initial number of modules per target. Each module runs once per second.
     pub(crate) each: u32,
     bar: u32,
-    /// Each check asks another address, not its agent's.
+    /// Whether each check has its own target address instead of using its agent's.
     spread: bool,
 }
 
 impl Kind {
-    /// With so many modules of each target, each with an address of its own where the target is one.
+    /// Returns a workload with the given number of modules per target, each with its own address. SNMP checks
+    /// keep their agent's address.
     pub(crate) fn spread(self, each: u32) -> Kind {
         Kind { each, spread: self.module_type != "remote_snmp", ..self }
     }
@@ -63,15 +64,16 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
         report.rates.push((kind.name, rate));
         report.row(
             format!("network server, {} results stored, {TARGETS} targets", kind.name),
-            &format!("{} a second", kind.bar),
-            format!("{rate:.0} a second at most; {due} due"),
+            &format!("{} per second", kind.bar),
+            format!("peak of {rate:.0} per second with {due} due"),
             rate >= f64::from(kind.bar),
         );
     }
     Ok(())
 }
 
-/// With and without the list of executions, in turns; more is due than can be stored.
+/// Measures the overhead of the run history by alternating runs with and without its execution lists. More
+/// checks are due than can be stored.
 pub(crate) async fn ledger(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     let world = World::new(Kind { each: 300, ..ICMP }, 1).await?;
     let (mut with, mut without) = (0.0, 0.0);
@@ -81,15 +83,16 @@ pub(crate) async fn ledger(program: &Path, seconds: u64, report: &mut Report) ->
     }
     let cost = 100.0 * (1.0 - with / without);
     report.row(
-        "run ledger: fewer results stored than without its lists, ICMP, three turns each",
+        "run history: throughput lost to its execution lists, ICMP, three rounds each",
         "5 %",
-        format!("{cost:.1} % ({:.0} and {:.0} a second)", with / 3.0, without / 3.0),
+        format!("{cost:.1} % ({:.0} vs. {:.0} per second)", with / 3.0, without / 3.0),
         cost <= 5.0,
     );
     Ok(())
 }
 
-/// What checks need of a node. The one that delivers goes first.
+/// The processes that a node needs to run checks. The network server is declared first, so that it stops
+/// before the data server that it delivers to.
 pub(crate) struct Servers {
     prober: Process,
     judge: Process,
@@ -101,31 +104,31 @@ impl Servers {
         self.judge.cpu_s() + self.prober.cpu_s()
     }
 
-    /// Memory of each.
+    /// Formats the current and peak memory usage of each server.
     pub(crate) fn each(&self) -> String {
         let [judge, prober] = [&self.judge, &self.prober].map(|one| (one.mib("VmRSS"), one.mib("VmHWM")));
         format!(
-            "data server {:.0} MiB, {:.0} at most; network server {:.0}, {:.0}",
+            "data server {:.0} MiB, peak {:.0}; network server {:.0} MiB, peak {:.0}",
             judge.0, judge.1, prober.0, prober.1
         )
     }
 
-    /// A figure of `/proc/PID/status` of both together, in MiB.
+    /// Returns the sum of a `/proc/PID/status` field for both servers, in MiB.
     pub(crate) fn mib(&self, name: &str) -> f64 {
         self.judge.mib(name) + self.prober.mib(name)
     }
 
-    /// Memory that both take together; what they share counts once.
+    /// Returns the combined memory usage of both servers in MiB, counting shared pages once.
     pub(crate) fn both_mib(&self) -> f64 {
         self.judge.share_mib() + self.prober.share_mib()
     }
 }
 
-/// Targets, and a database that knows checks of them.
+/// The check targets, and a database with modules that check them.
 pub(crate) struct World {
     pub(crate) db: TestDb,
     pub(crate) node: std::sync::Arc<NodeAgent>,
-    /// With the modules that each target has by now.
+    /// The workload, with the current number of modules per target.
     kind: Kind,
     interval_s: u32,
     pub(crate) port: u16,
@@ -157,18 +160,18 @@ impl World {
         Ok(world)
     }
 
-    /// Modules that ping, run in this interval.
+    /// Creates a fixture with ICMP modules that run at the given interval.
     pub(crate) async fn pings(each: u32, interval_s: u32) -> Result<World> {
         World::new(Kind { each, ..ICMP }, interval_s).await
     }
 
-    /// So many more modules for each target.
+    /// Adds `count` modules to each target.
     async fn add(&mut self, more: u32) -> Result<()> {
         let begin = Instant::now();
         let store = self.db.store().await.map_err(|e| anyhow!(e))?;
         let operator = operator(&store).await?;
         let module_type =
-            ModuleType::from_name(self.kind.module_type).ok_or_else(|| anyhow!("no such type"))?;
+            ModuleType::from_name(self.kind.module_type).ok_or_else(|| anyhow!("unknown module type"))?;
         let numbers = self.kind.each..self.kind.each + more;
         for (target, agent) in (0..).zip(&self.agents) {
             let module = |number: u32| {
@@ -187,16 +190,16 @@ impl World {
             store.create_modules(&operator, *agent, &modules, 0).await?;
         }
         self.kind.each += more;
-        println!("{} modules made in {:.0} s", more * TARGETS, begin.elapsed().as_secs_f64());
+        println!("{} modules created in {:.0} s", more * TARGETS, begin.elapsed().as_secs_f64());
         Ok(())
     }
 
-    /// Checks due in a second.
+    /// Returns the number of checks that are due per second.
     pub(crate) fn due(&self) -> u32 {
         self.kind.each * TARGETS / self.interval_s
     }
 
-    /// Data server and network server. `more`: options of the data server.
+    /// Starts the data server and the network server. `extra_args` are passed to the data server.
     pub(crate) fn start(&self, program: &Path, more: &[&OsStr]) -> Result<Servers> {
         let (spool, socket) = (tempfile::tempdir()?, self.node.socket.as_os_str());
         let mut judges: Vec<&OsStr> = vec!["data-server".as_ref(), "--socket".as_ref(), socket];
@@ -207,7 +210,8 @@ impl World {
         Ok(Servers { prober: Process::start(program, &checks)?, judge, _spool: spool })
     }
 
-    /// Doubles what is due until the servers fall behind. The best rate, and what was due then.
+    /// Doubles the load until the servers fall behind. Returns the highest rate and the number of checks per
+    /// second that were due at that rate.
     pub(crate) async fn most(&mut self, program: &Path, seconds: u64) -> Result<(f64, u32)> {
         let mut best = (0.0, 0);
         for _ in 0..=DOUBLED {
@@ -220,21 +224,22 @@ impl World {
             }
             self.add(self.kind.each).await?;
         }
-        bail!("{} checks never fall behind: {:.0} of {} a second", self.kind.name, best.0, best.1)
+        bail!("{} checks never fell behind: {:.0} of {} per second", self.kind.name, best.0, best.1)
     }
 
-    /// A module's first result costs several later ones, and says nothing of the rate that lasts.
+    /// Waits until every module has run once. A module's first result costs several times as much as later
+    /// ones, and would distort the sustained rate.
     async fn until_each_ran(&self) -> Result<()> {
         let (begin, all) = (Instant::now(), i64::from(self.kind.each * TARGETS));
         while number(&self.db, RAN).await < all {
             ensure!(begin.elapsed() < FIRST, "some {} checks have not run after {FIRST:?}", self.kind.name);
             sleep(Duration::from_secs(1)).await;
         }
-        println!("{}: each has run after {:.0} s", self.kind.name, begin.elapsed().as_secs_f64());
+        println!("{}: all checks have run after {:.0} s", self.kind.name, begin.elapsed().as_secs_f64());
         Ok(())
     }
 
-    /// Results stored in a second.
+    /// Returns the number of results stored per second.
     pub(crate) async fn measure(&self, program: &Path, seconds: u64, more: &[&OsStr]) -> Result<f64> {
         let servers = self.start(program, more)?;
         self.until_each_ran().await?;
@@ -244,22 +249,22 @@ impl World {
         let (after, took) = (number(&self.db, EXECUTIONS).await, begin.elapsed().as_secs_f64());
         let results = (after - before) as f64;
         println!(
-            "{}: {:.0} of {} due a second, {:.0} us of processor each, {:.0} MiB",
+            "{}: {:.0} per second of {} due, {:.0} us of CPU per result, {:.0} MiB",
             self.kind.name,
             results / took,
             self.due(),
             (servers.cpu_s() - cpu) * 1e6 / results.max(1.0),
             servers.mib("VmRSS")
         );
-        // One that takes long succeeds all the same: the targets share the processors with the servers.
+        // A slow check still counts as successful, because the targets share the CPUs with the servers.
         const FAILED: &str = "SELECT last_error FROM tmodule_state WHERE last_error<>'' AND last_error NOT LIKE 'takes longer%'";
         let failed = self.db.rows(FAILED).await.map_err(|e| anyhow!(e))?;
-        // With more due than can be done, some run out of time.
+        // Some checks time out when the servers are overloaded.
         let is_behind = results / took < KEEPS_UP * f64::from(self.due());
         let most = if is_behind { self.due() as usize / 100 } else { 0 };
         ensure!(
             failed.len() <= most,
-            "{} {} checks do not succeed: {}",
+            "{} {} checks failed: {}",
             failed.len(),
             self.kind.name,
             failed[0]
@@ -278,13 +283,13 @@ pub(crate) fn address(target: u32) -> String {
     format!("127.1.{}.{}", target / 250, target % 250 + 1)
 }
 
-/// Another address for each check of each target.
+/// Returns a distinct address for each check of each target.
 pub(crate) fn spread(target: u32, number: u32) -> String {
     let place = number * TARGETS + target;
     format!("127.{}.{}.{}", 2 + place / 62_500, place / 250 % 250, place % 250 + 1)
 }
 
-/// One listener for all addresses; a connection is enough.
+/// Starts one TCP listener for all target addresses and returns its port. The checks only need to connect.
 async fn listen(targets: &mut JoinSet<()>) -> Result<u16> {
     let listener = TcpListener::bind("0.0.0.0:0").await?;
     let port = listener.local_addr()?.port();
@@ -296,7 +301,8 @@ async fn listen(targets: &mut JoinSet<()>) -> Result<u16> {
     Ok(port)
 }
 
-/// A socket for each address: answers come from where the question went.
+/// Starts the SNMP responders and returns their port. Each address has its own socket, so that responses come
+/// from the address that was queried.
 async fn answer(targets: &mut JoinSet<()>) -> Result<u16> {
     let first = UdpSocket::bind((address(0), 0)).await?;
     let port = first.local_addr()?.port();
@@ -306,7 +312,7 @@ async fn answer(targets: &mut JoinSet<()>) -> Result<u16> {
     }
     for socket in sockets {
         targets.spawn(async move {
-            // Some ask for many objects at once.
+            // Some clients request many OIDs at once.
             let mut buffer = vec![0; 16_384];
             while let Ok((size, from)) = socket.recv_from(&mut buffer).await {
                 if let Some(answer) = snmp::answer(&buffer[..size]) {

@@ -1,4 +1,4 @@
-//! Pages of a console with 100,000 modules, asked for without a pause while the checks run.
+//! Measures console pages with 100,000 modules. The pages are requested back to back while the checks run.
 
 use crate::load::connector;
 use crate::memory;
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// At the same time: more than there are processors.
+/// Number of concurrent clients, chosen to exceed the number of CPUs.
 const READERS: usize = 4;
 const PAGES: [&str; 5] = ["/", "/agents", "/agents/7", "/modules/20", "/events"];
 
@@ -40,8 +40,8 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
         let took_ms = readers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.concat();
         let per_s = took_ms.len() as f64 / begin.elapsed().as_secs_f64();
         report.rates.push((page, per_s));
-        let result = format!("{per_s:.0} a second, p95 {:.0} ms", percentile(&took_ms, 95.0));
-        report.row(format!("page {page}, {READERS} readers without a pause"), "reported", result, true);
+        let result = format!("{per_s:.0} per second, p95 {:.0} ms", percentile(&took_ms, 95.0));
+        report.row(format!("page {page}, {READERS} clients sending requests back to back"), "reported", result, true);
     }
     Ok(())
 }
@@ -55,7 +55,7 @@ async fn connect(address: SocketAddr) -> Result<SendRequest<String>> {
     Ok(sender)
 }
 
-/// The session's cookie.
+/// Signs in and returns the session cookie.
 async fn sign_in(address: SocketAddr, password: &str) -> Result<String> {
     let request = Request::post("/sign-in")
         .header(HOST, address.to_string())
@@ -63,11 +63,11 @@ async fn sign_in(address: SocketAddr, password: &str) -> Result<String> {
         .body(format!("name=admin&password={password}"))?;
     let answer = connect(address).await?.send_request(request).await?;
     let cookie =
-        answer.headers().get(SET_COOKIE).with_context(|| format!("signing in: {}", answer.status()))?;
+        answer.headers().get(SET_COOKIE).with_context(|| format!("sign-in failed: {}", answer.status()))?;
     Ok(cookie.to_str()?.split(';').next().unwrap_or_default().to_owned())
 }
 
-/// Milliseconds that each answer took.
+/// Requests `page` repeatedly until `deadline`. Returns the latency of each request in milliseconds.
 async fn read(address: SocketAddr, cookie: String, page: &str, end: Instant) -> Result<Vec<f64>> {
     let (mut sender, mut took_ms) = (connect(address).await?, Vec::new());
     while Instant::now() < end {

@@ -1,5 +1,6 @@
-//! What old data costs a data server: while samples move to a history database, and while they are thinned out, each beside the
-//! purge, in turns with neither.
+//! Measures how much housekeeping slows down a data server. Runs alternate between archiving samples to a
+//! history database, downsampling, and no housekeeping. The purge job runs alongside both archiving and
+//! downsampling.
 
 use crate::data::Bench;
 use crate::files::MODULES;
@@ -13,12 +14,13 @@ use std::time::Duration;
 
 const TURNS: usize = 5;
 const DAY: i64 = 86_400;
-/// Modules with old samples, and how many each has. Half of them are copied beforehand, so that some leave while others come.
+/// Number of module pairs with old samples, and the number of samples per module. One module of each pair is
+/// copied in advance, so that archiving deletes some samples while it copies others.
 const PAIRS: u32 = 200;
 const SAMPLES: u32 = 2_000;
-/// Events that the purge finds in each turn.
+/// Number of expired events that the purge job finds in each round.
 const EVENTS: u32 = 20_000;
-/// A call of a job; what it did counts when it ends.
+/// Time budget for one call of a job. Its work is counted when the call returns.
 const SLICE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +30,7 @@ enum Work {
     Thins,
 }
 
-/// Rows of both jobs.
+/// Numbers of rows processed by the archive or downsample job and by the purge job.
 #[derive(Debug, Default)]
 struct Done {
     samples: u64,
@@ -61,20 +63,21 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
                 rate = bench.drain(files, MODULES, &what) => rate?,
                 failed = past.work(*work, &mut done) => match failed? {},
             });
-            println!("meanwhile {done:?}");
+            println!("housekeeping progress: {done:?}");
             let worked = done.samples > 0 && done.purged > 0;
             ensure!(
                 worked || *work == Work::Nothing,
-                "{what}: it did not get to both meanwhile; other --files give longer or shorter turns"
+                "{what}: one of the two jobs made no progress during the round; change --files to make \
+                 the rounds longer or shorter"
             );
         }
     }
-    // One turn may differ from the next by a third.
+    // Rounds can differ by a third, so use the mean.
     let [alone, moves, thins] = rates.map(|(_, rates)| rates.iter().sum::<f64>() / rates.len() as f64);
-    for (what, rate) in [("old samples move to a history database", moves), ("they are thinned out", thins)] {
+    for (what, rate) in [("old samples are archived to a history database", moves), ("old samples are downsampled", thins)] {
         report.row(
-            format!("data server while {what} and old events are deleted, in turns with neither"),
-            "80 % of the values/s",
+            format!("data server while {what} and old events are deleted vs. no housekeeping"),
+            "80 % of the rate without housekeeping",
             format!("{rate:.0} of {alone:.0} values/s: {:.0} %", 100.0 * rate / alone),
             rate >= 0.8 * alone,
         );
@@ -101,12 +104,13 @@ impl Past {
         past.set(&History { enabled: true, step: 20_000, delay_s: 0, ..past.history.clone() }).await?;
         let all = Duration::from_secs(600);
         let moved = past.store.move_history(&Writer::of_job("history", 1), past.now, all).await?;
-        ensure!(moved.is_some_and(|moved| moved.copied > 0 && !moved.more), "not all was copied beforehand");
+        ensure!(moved.is_some_and(|moved| moved.copied > 0 && !moved.more), "not all old samples were copied in advance");
         db.execute(&past.old_samples(0)).await.map_err(|e| anyhow!(e))?;
         Ok(past)
     }
 
-    /// Of every other module.
+    /// Returns SQL that inserts old samples for every second module: odd IDs if `odd` is 1, even IDs if it
+    /// is 0.
     fn old_samples(&self, odd: u32) -> String {
         format!(
             "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
@@ -133,9 +137,9 @@ impl Past {
         self.set(&History { enabled: work == Work::Moves, ..self.history.clone() }).await
     }
 
-    /// Goes on for as long as somebody waits for it.
+    /// Runs the jobs in a loop until the future is dropped.
     async fn work(&self, work: Work, done: &mut Done) -> Result<Infallible> {
-        // What was copied beforehand has been there for long enough.
+        // Advance the time so that the samples copied in advance are old enough to be deleted.
         let later = self.now + 2 * DAY;
         loop {
             done.samples += match work {

@@ -1,4 +1,5 @@
-//! A server as a process: told to stop when the value goes, killed when it does not.
+//! A server running as a child process. On drop it is asked to stop, and is killed if it does not stop in
+//! time.
 
 use anyhow::{Context, Result};
 use elpis_store::testdb::TestDb;
@@ -13,7 +14,7 @@ const STOP: Duration = Duration::from_secs(8);
 pub(crate) struct Process(Child);
 
 impl Process {
-    /// A server of the product.
+    /// Starts an Elpis service.
     pub(crate) fn start(program: &Path, arguments: &[&OsStr]) -> Result<Process> {
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null());
@@ -23,7 +24,7 @@ impl Process {
         Process::of(command)
     }
 
-    /// The data server of the node with this socket and this data folder.
+    /// Starts the data server of the node with the given socket and data directory.
     pub(crate) fn data_server(program: &Path, socket: &Path, data: &Path) -> Result<Process> {
         let (socket, data) = (socket.as_os_str(), data.as_os_str());
         Process::start(
@@ -37,7 +38,8 @@ impl Process {
         Ok(Process(child.with_context(|| format!("cannot start {}", command.get_program().display()))?))
     }
 
-    /// Processor time used so far, in seconds: its own and, of one with a group of processes, theirs.
+    /// Returns the CPU time used so far, in seconds. If the process leads a process group, the whole group is
+    /// included.
     pub(crate) fn cpu_s(&self) -> f64 {
         let id = self.0.id();
         let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -46,12 +48,13 @@ impl Process {
         used.map(|(_, used)| used.own_s + used.ended_s).sum()
     }
 
-    /// A figure of `/proc/PID/status` in MiB.
+    /// Returns a field of `/proc/PID/status` in MiB.
     pub(crate) fn mib(&self, name: &str) -> f64 {
         self.figure("status", name)
     }
 
-    /// What it adds to the memory in use, in MiB: a page of several processes, as of the program, counts in parts.
+    /// Returns the proportional set size in MiB. Shared pages, such as those of the executable, are divided
+    /// among the processes that map them.
     pub(crate) fn share_mib(&self) -> f64 {
         self.figure("smaps_rollup", "Pss")
     }
@@ -62,7 +65,7 @@ impl Process {
         line.and_then(|l| l.split_whitespace().next()?.parse::<f64>().ok()).unwrap_or(0.0) / 1024.0
     }
 
-    /// Bytes given to files so far; what goes through sockets does not count.
+    /// Returns the number of bytes written to files so far, excluding socket traffic.
     pub(crate) fn written(&self) -> u64 {
         let io = std::fs::read_to_string(format!("/proc/{}/io", self.0.id())).unwrap_or_default();
         let line = io.lines().find_map(|line| line.strip_prefix("wchar: "));
@@ -74,18 +77,18 @@ impl Process {
     }
 }
 
-/// Processor time of any process, in seconds, without those that it started.
+/// Returns the CPU time of any process in seconds, excluding its children.
 pub(crate) fn cpu_s(id: u32) -> f64 {
     Used::of(id).map_or(0.0, |(_, used)| used.own_s)
 }
 
-/// Where the database's server listens.
+/// Returns the path of the database server's socket.
 pub(crate) fn database_socket(db: &TestDb) -> Result<PathBuf> {
     let url = db.endpoint().url;
     Ok(url.split_once("socket=").context("the database has no socket")?.1.into())
 }
 
-/// Its process.
+/// Returns the process ID of the database server.
 pub(crate) fn database_id(db: &TestDb) -> Result<u32> {
     Ok(std::fs::read_to_string(database_socket(db)?.with_file_name("pid"))?.trim().parse()?)
 }
@@ -93,7 +96,7 @@ pub(crate) fn database_id(db: &TestDb) -> Result<u32> {
 struct Used {
     group: u32,
     own_s: f64,
-    /// Of those that it started and that have ended.
+    /// CPU time of the children that have exited, in seconds.
     ended_s: f64,
 }
 
@@ -113,7 +116,7 @@ impl Drop for Process {
         if self.has_ended() {
             return;
         }
-        // A keeper waits for that.
+        // The Zabbix watchdog script stops its server when its stdin is closed.
         drop(self.0.stdin.take());
         let _ = Command::new("kill").arg(self.0.id().to_string()).status();
         let begin = Instant::now();

@@ -1,4 +1,4 @@
-//! The product and Zabbix in turns: one machine, one database server, the same senders and targets.
+//! Measures Elpis and Zabbix alternately, with the same machine, database server, senders and targets.
 
 use crate::files::MODULES;
 use crate::load::{Load, SENDERS, Way};
@@ -12,14 +12,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// What is tried for the number of Zabbix's processes; the quickest counts.
+/// Zabbix process counts to try. The fastest is used for the comparison.
 const PROCESSES: [u32; 3] = [1, 5, 20];
-/// Times as many checks are due with Zabbix as with the product at first: more than it stores of any kind.
+/// Zabbix's check load as a multiple of Elpis's initial load. It exceeds what Zabbix can store for any check
+/// type.
 const MORE: u32 = 2;
-/// For Zabbix to find out how much it can ask a device at once.
+/// Time for Zabbix to learn how many OIDs it can request from a device at once.
 const WARM: Duration = Duration::from_secs(10);
 
-/// How long is measured, and how often.
+/// Duration and number of the measurement rounds.
 #[derive(Clone, Copy, Debug)]
 struct Turns {
     seconds: u64,
@@ -27,7 +28,7 @@ struct Turns {
 }
 
 impl Turns {
-    /// One of each, as often as wanted; the medians.
+    /// Measures Elpis and Zabbix once per round, and returns the median rate of each.
     async fn take(
         self,
         what: &str,
@@ -37,7 +38,7 @@ impl Turns {
         let mut rates = [Vec::new(), Vec::new()];
         for turn in 1..=self.number {
             let (our, their) = (ours().await?, theirs().await?);
-            println!("{what}, turn {turn} of {}: Elpis {our:.0}, Zabbix {their:.0}", self.number);
+            println!("{what}, round {turn} of {}: Elpis {our:.0}, Zabbix {their:.0}", self.number);
             rates[0].push(our);
             rates[1].push(their);
         }
@@ -45,7 +46,7 @@ impl Turns {
     }
 }
 
-/// The number of processes with which Zabbix is quickest.
+/// Returns the process count with which Zabbix is fastest.
 async fn quickest(what: &str, mut rate: impl AsyncFnMut(u32) -> Result<f64>) -> Result<u32> {
     let mut best = (0.0, PROCESSES[0]);
     for processes in PROCESSES {
@@ -63,29 +64,30 @@ fn row(report: &mut Report, what: &str, bar: f64, [ours, theirs]: [f64; 2]) {
     report.row(
         what,
         &format!("{bar} x Zabbix"),
-        format!("{ours:.0} and {theirs:.0} a second: {ratio:.1} x"),
+        format!("{ours:.0} vs. {theirs:.0} per second: {ratio:.1} x"),
         ratio >= bar,
     );
 }
 
-/// The comparisons that are wanted.
+/// Runs the selected comparisons.
 pub(crate) async fn run(options: &Options, program: &Path, report: &mut Report) -> Result<()> {
     ensure!(
         [Part::Whole, Part::Data, Part::Network].into_iter().any(|part| options.wants(part)),
-        "only the parts whole, data and network are measured against Zabbix"
+        "only the parts whole, data and network can be compared with Zabbix"
     );
     let turns = Turns { seconds: options.seconds, number: options.turns };
     let rival = Database::make(&TestDb::durable().await.map_err(|e| anyhow!(e))?).await?;
     if options.wants(Part::Whole) {
         let ours = async || whole::stored(program, Duration::from_secs(turns.seconds)).await;
         let what =
-            format!("values of agents until they can be read, {MODULES} a connection, {SENDERS} at once");
+            format!("agent values end to end, {MODULES} per connection, {SENDERS} concurrent senders");
         row(report, &what, 2.0, values(ours, &rival, Sender::AGENTS, turns).await?);
     }
     if options.wants(Part::Data) {
         let ours = async || data::stored(program, options.files).await;
-        let what = format!("values from the spool, and from senders of {} a connection", Sender::BULK.values);
-        // Zabbix takes them far quicker than it stores them: this leaves it about as many as the spool has.
+        let what = format!("values from the spool vs. from senders with {} values per connection", Sender::BULK.values);
+        // Zabbix accepts values much faster than it stores them. A shorter run gives it about as many values
+        // as the spool contains.
         let turns = Turns { seconds: turns.seconds.div_ceil(4), ..turns };
         row(report, &what, 1.6, values(ours, &rival, Sender::BULK, turns).await?);
     }
@@ -95,7 +97,7 @@ pub(crate) async fn run(options: &Options, program: &Path, report: &mut Report) 
     Ok(())
 }
 
-/// Values a second until they can be read: ours, and those that Zabbix gets from this sender.
+/// Returns the end-to-end rates in values per second, for Elpis and for Zabbix fed by `sender`.
 async fn values(
     ours: impl AsyncFnMut() -> Result<f64>,
     rival: &Database,
@@ -118,7 +120,7 @@ async fn values(
     turns.take("values/s", ours, async || theirs(trappers, turns.seconds).await).await
 }
 
-/// Results of checks of one kind stored in a second; more are due than are stored.
+/// Compares the results stored per second for one check type, with more checks due than can be stored.
 async fn checks(
     program: &Path,
     kind: Kind,
@@ -141,9 +143,9 @@ async fn checks(
         sleep(Duration::from_secs(seconds)).await;
         let (took_s, cpu_s) = (begin.elapsed().as_secs_f64(), server.process.cpu_s() - before_s);
         let results = (rival.values().await - before) as f64;
-        println!("{:.0} us of processor each", cpu_s * 1e6 / results.max(1.0));
+        println!("{:.0} us of CPU per result", cpu_s * 1e6 / results.max(1.0));
         let failed = rival.failed().await;
-        ensure!((failed as f64) <= results / 100.0, "{failed} of Zabbix's {} checks fail", kind.name);
+        ensure!((failed as f64) <= results / 100.0, "{failed} of Zabbix's {} checks failed", kind.name);
         Ok::<_, anyhow::Error>(results / took_s)
     };
     let what = format!("{} results/s", kind.name);

@@ -1,4 +1,4 @@
-//! Agents' files over Tentacle, a connection each: how many are accepted in a second, durably.
+//! Measures how many reports per second the Tentacle server accepts durably, with one connection per report.
 
 #[path = "../../../console/tests/console/support/free_port.rs"]
 mod free_port;
@@ -23,12 +23,12 @@ use tokio::net::TcpStream;
 
 pub(crate) const SIZE: usize = 2_048;
 const BAR: f64 = 5_000.0;
-/// For a server to open its port.
+/// Timeout for a server to open its port.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Of each server, alternating: a machine's speed drifts.
+/// Number of rounds per server. Servers alternate because the machine's speed drifts.
 pub(crate) const TURNS: u32 = 3;
 
-/// A Tentacle server, and what it stands on.
+/// A Tentacle server with its fake node daemon and data directory.
 pub(crate) struct Server {
     pub(crate) process: Process,
     pub(crate) address: SocketAddr,
@@ -38,12 +38,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// `more`: options of the server.
+    /// Starts a server with a new fake node daemon. `extra_args` are passed to the server.
     pub(crate) async fn start(program: &Path, db: &TestDb, more: &[&OsStr]) -> Result<Server> {
         Server::of(program, NodeAgent::serve_on(ME, db.endpoint()), more).await
     }
 
-    /// The server of this node.
+    /// Starts the server of the given node.
     pub(crate) async fn of(program: &Path, node: Arc<NodeAgent>, more: &[&OsStr]) -> Result<Server> {
         let folder = tempfile::Builder::new().prefix("elpis-bench").tempdir()?;
         let made = ["genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", "node.key"];
@@ -61,17 +61,17 @@ impl Server {
         Ok(Server { process, address, spool_address, node, folder })
     }
 
-    /// Processor time used so far.
+    /// Returns the CPU time used so far, in seconds.
     pub(crate) fn cpu_s(&self) -> f64 {
         self.process.cpu_s()
     }
 
-    /// Bytes that it has written to files.
+    /// Returns the number of bytes that the server has written to files.
     pub(crate) fn written(&self) -> u64 {
         self.process.written()
     }
 
-    /// Pin of the node's key.
+    /// Returns the SPKI pin of the node's key.
     pub(crate) fn pin(&self) -> Result<String> {
         let key = openssl(self.folder.path(), &["pkey", "-in", "node.key", "-pubout", "-outform", "DER"])?;
         Ok(digest(&SHA256, &key).as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
@@ -84,17 +84,17 @@ fn openssl(folder: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
     Ok(done.stdout)
 }
 
-/// Waits until somebody listens there.
+/// Waits until `address` accepts connections.
 pub(crate) async fn open(address: SocketAddr) -> Result<()> {
     let begin = Instant::now();
     while TcpStream::connect(address).await.is_err() {
-        ensure!(begin.elapsed() < PATIENCE, "nobody listens on {address} after {} s", PATIENCE.as_secs());
+        ensure!(begin.elapsed() < PATIENCE, "nothing is listening on {address} after {} s", PATIENCE.as_secs());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())
 }
 
-/// Any content: the server takes it as it is.
+/// Returns a file with dummy content, which the Tentacle server accepts without parsing.
 pub(crate) fn plain_file(number: u32) -> (String, Vec<u8>) {
     (format!("agent-{}.{number}.data", number % AGENTS), vec![b'x'; SIZE])
 }
@@ -103,29 +103,29 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
     let [files, most, p99_ms] = accepted(program, seconds, Way::Plain).await?;
     report.rates.push(("files/s over Tentacle", files));
     report.row(
-        format!("Tentacle server, files of {SIZE} bytes, a connection each, {SENDERS} at once, durable"),
-        &format!("{BAR:.0} a second, or 80 % of a server that only answers; p99 50 ms"),
-        format!("{files:.0} of {most:.0} a second, {:.0} %; p99 {p99_ms:.0} ms", 100.0 * files / most),
+        format!("Tentacle server, {SIZE}-byte files, one connection each, {SENDERS} concurrent senders, durable"),
+        &format!("{BAR:.0} per second, or 80 % of a null server; p99 50 ms"),
+        format!("{files:.0} of {most:.0} per second, {:.0} %; p99 {p99_ms:.0} ms", 100.0 * files / most),
         (files >= BAR || files >= 0.8 * most) && p99_ms <= 50.0,
     );
     Ok(())
 }
 
-/// The same over TLS.
+/// Runs the same measurement as [`run`] over TLS.
 pub(crate) async fn tls(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     let [files, most, p99_ms] = accepted(program, seconds, Way::Tls(connector()?)).await?;
     report.rates.push(("files/s over Tentacle with TLS", files));
     report.row(
-        format!("Tentacle server, the same with TLS, a handshake each, {SENDERS} at once"),
-        "80 % of a server that shakes hands and only answers",
-        format!("{files:.0} of {most:.0} a second, {:.0} %; p99 {p99_ms:.0} ms", 100.0 * files / most),
+        format!("Tentacle server with TLS, one handshake per file, {SENDERS} concurrent senders"),
+        "80 % of a null server with TLS",
+        format!("{files:.0} of {most:.0} per second, {:.0} %; p99 {p99_ms:.0} ms", 100.0 * files / most),
         files >= 0.8 * most,
     );
     Ok(())
 }
 
-/// Files a second taken by the product's server and by one that only answers, in turns, and the product's p99 in
-/// milliseconds; medians.
+/// Measures the real server and the null server alternately. Returns the medians of the real server's files
+/// per second, the null server's files per second, and the real server's p99 latency in milliseconds.
 async fn accepted(program: &Path, seconds: u64, way: Way) -> Result<[f64; 3]> {
     let db = TestDb::fresh().await.map_err(|e| anyhow!(e))?;
     let is_tls = matches!(way, Way::Tls(_));
@@ -143,7 +143,7 @@ async fn accepted(program: &Path, seconds: u64, way: Way) -> Result<[f64; 3]> {
         let sent = load(server.address).run(time, first).await?;
         let cpu_us = (server.cpu_s() - before_s) * 1e6 / f64::from(sent.reports);
         println!(
-            "{:.0} files/s accepted, p99 {:.1} ms, {cpu_us:.0} us of processor a file; a server that only answers: {:.0}",
+            "{:.0} files/s accepted, p99 {:.1} ms, {cpu_us:.0} us of CPU per file; null server: {:.0}",
             sent.per_s, sent.p99_ms, answered.per_s
         );
         most.push(answered.per_s);

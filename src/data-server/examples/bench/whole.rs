@@ -1,4 +1,5 @@
-//! From the senders' connections until the values can be read: measured the same way for every server.
+//! Measures end-to-end throughput, from the sender's connection until the values can be queried. The method
+//! is the same for every server.
 
 use crate::data::{forget_samples, reports_stored};
 use crate::files::{self, AGENTS, MODULES};
@@ -12,19 +13,20 @@ use elpis_store::testdb::TestDb;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Reports before the clock starts: two of each agent make its modules, settle their states and wake caches.
+/// Number of reports sent before the measurement starts. Two per agent create the modules, settle their
+/// states and warm the caches.
 const WARM_UP: u32 = 2 * AGENTS;
 
-/// A file of 20 values a connection, all of them changing.
+/// Runs the benchmark with one report of 20 values per connection, with all values changing.
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     let values = stored(program, Duration::from_secs(seconds)).await?;
-    report.rates.push(("values/s, from the agent's socket to the row", values));
-    let what = format!("from agents' connections to rows, {MODULES} values a connection");
+    report.rates.push(("values/s, end to end", values));
+    let what = format!("end to end from agent connections to database rows, {MODULES} values per connection");
     report.row(what, "reported", format!("{values:.0} values/s"), true);
     Ok(())
 }
 
-/// The product's values a second, into a database that has none yet.
+/// Returns Elpis's rate in values per second, starting from an empty database.
 pub(crate) async fn stored(program: &Path, time: Duration) -> Result<f64> {
     let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
     let server = Server::start(program, &db, &[]).await?;
@@ -36,8 +38,9 @@ pub(crate) async fn stored(program: &Path, time: Duration) -> Result<f64> {
     Ok(rate)
 }
 
-/// Values a second from the first connection until the last one can be read. `values`: of a connection.
-/// `stored` counts one of each agent's [`MODULES`] values.
+/// Returns the rate in values per second, from the first connection until the last value can be queried.
+/// `values` is the number of values per connection. `count_stored` counts one for every [`MODULES`] values
+/// stored for an agent.
 pub(crate) async fn measure(
     load: &Load,
     values: u32,
@@ -63,7 +66,7 @@ pub(crate) async fn measure(
         format!("{name} {:.1}", (now_s - before_s) * 1e6 / f64::from(all))
     };
     println!(
-        "{per_s:.0} values/s stored, of {:.0} accepted, p99 {:.1} ms; us of processor a value: {}",
+        "{per_s:.0} values/s stored, {:.0} accepted, p99 {:.1} ms; us of CPU per value: {}",
         sent.per_s * f64::from(values),
         sent.p99_ms,
         used_s().into_iter().zip(before_s).map(share).collect::<Vec<_>>().join(", ")

@@ -1,4 +1,5 @@
-//! Debian's Zabbix server on the bench's own database server. It is only run and spoken to, as its manual says.
+//! Runs Debian's Zabbix server on the benchmark's database server. Zabbix is treated as a black box, and is
+//! used only as its manual describes.
 
 use crate::fake::number;
 use crate::files::{AGENTS, MODULES};
@@ -19,26 +20,27 @@ use tokio::time::sleep;
 const SERVER: &str = "/usr/sbin/zabbix_server";
 const PING: &str = "/usr/bin/fping";
 const SCHEMA: &str = "/usr/share/zabbix-server-mysql";
-/// For its start.
+/// Timeout for the Zabbix server to start.
 const START: Duration = Duration::from_secs(60);
-/// Ends all processes of the server when the bench ends, in any way: they would wait for their database for ever.
+/// Shell wrapper that kills all Zabbix processes when the benchmark exits for any reason. Otherwise they
+/// would wait for their database forever.
 const KEEPER: &str = r#"("$@"; kill -KILL 0) & trap '' TERM; read -r line; kill -KILL 0"#;
-/// Rows in a statement.
+/// Number of rows per INSERT statement.
 const ROWS: usize = 1_000;
 
-/// How it learns a value: numbers of its manual.
+/// Zabbix item types, with the numbers from the Zabbix manual.
 const TRAPPER: u32 = 2;
 const SIMPLE: u32 = 3;
 const ACTIVE_AGENT: u32 = 7;
 const SNMP_AGENT: u32 = 20;
 
-/// Its database, beside those of the product.
+/// The Zabbix database, on the same server as the Elpis databases.
 pub(crate) struct Database {
     pub(crate) db: TestDb,
     socket: PathBuf,
 }
 
-/// How many of its processes take reports, check, and ping.
+/// Numbers of Zabbix processes that receive reports, poll and ping.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Processes {
     pub(crate) trappers: u32,
@@ -47,16 +49,16 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    /// As it comes.
+    /// The Zabbix defaults.
     pub(crate) const USUAL: Processes = Processes { trappers: 5, pollers: 5, pingers: 1 };
 }
 
-/// Who brings values, and for which hosts.
+/// A type of client that sends values to Zabbix, and the hosts that it reports for.
 #[derive(Clone, Copy)]
 pub(crate) struct Sender {
-    /// How their names begin.
+    /// Prefix of the host names.
     pub(crate) hosts: &'static str,
-    /// In a connection.
+    /// Number of values per connection.
     pub(crate) values: u32,
     pub(crate) report: Report,
     way: u32,
@@ -64,15 +66,15 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Each host for itself.
+    /// Active agents, each of which sends its own host's values.
     pub(crate) const AGENTS: Sender =
         Sender { hosts: "bench", values: MODULES, report: of_agent, way: ACTIVE_AGENT, first_id: 200_000 };
-    /// As `zabbix_sender` hands a file over.
+    /// Bulk uploads, as when `zabbix_sender` sends a file.
     pub(crate) const BULK: Sender =
         Sender { hosts: "bulk", values: 250, report: in_bulk, way: TRAPPER, first_id: 300_000 };
 }
 
-/// A running server.
+/// A running Zabbix server.
 pub(crate) struct Server {
     pub(crate) process: Process,
     pub(crate) address: SocketAddr,
@@ -82,14 +84,15 @@ pub(crate) struct Server {
 pub(crate) fn is_installed() -> Result<()> {
     ensure!(
         [SERVER, PING, &format!("{SCHEMA}/data.sql.gz")].iter().all(|path| Path::new(path).exists()),
-        "Zabbix's server is not installed. `apt-get install --no-install-recommends zabbix-server-mysql fping` does \
-         that. Where systemd runs, enter `systemctl mask zabbix-server` first: the bench starts a server of its own"
+        "the Zabbix server is not installed. Install it with `apt-get install --no-install-recommends \
+         zabbix-server-mysql fping`. On a machine with systemd, run `systemctl mask zabbix-server` \
+         first, because the benchmark starts its own server"
     );
     Ok(())
 }
 
 impl Database {
-    /// On the same database server, with Zabbix's tables.
+    /// Creates the Zabbix database and its tables on the same server as `elpis_db`.
     pub(crate) async fn make(beside: &TestDb) -> Result<Database> {
         let socket = database_socket(beside)?;
         let begin = Instant::now();
@@ -107,18 +110,18 @@ impl Database {
             let said = String::from_utf8_lossy(&done.stderr);
             ensure!(done.status.success() && said.is_empty(), "{file}: {said}");
         }
-        println!("Zabbix's tables made in {:.0} s", begin.elapsed().as_secs_f64());
+        println!("Zabbix tables created in {:.0} s", begin.elapsed().as_secs_f64());
         Ok(Database { db: TestDb::of("zabbix", socket.clone(), "root"), socket })
     }
 
-    /// The hosts that this sender reports for.
+    /// Adds the hosts that `sender` reports for.
     pub(crate) async fn add_hosts_of(&self, sender: Sender) -> Result<()> {
         let hosts = (0..AGENTS).map(|agent| (format!("{}-{agent:04}", sender.hosts), None));
         let item = |_, module| Item { key: format!("metric.{module}"), way: sender.way, oid: String::new() };
         self.add(sender.first_id, hosts, MODULES, item).await
     }
 
-    /// Checks of this kind, each due every second.
+    /// Adds checks of the given type, each of which is due every second.
     pub(crate) async fn add_checks(&self, kind: Kind, port: u16) -> Result<()> {
         let hosts =
             (0..TARGETS).map(|target| (format!("{}-{target}", kind.name), Some((address(target), port))));
@@ -131,7 +134,7 @@ impl Database {
             };
             Item { key, way, oid }
         };
-        // None of another kind has these numbers.
+        // Derive the IDs from the type's name, so that the ID ranges of different types do not overlap.
         let first = 1_000_000 * u32::from(kind.name.as_bytes()[0]);
         self.add(first, hosts, kind.each, item).await
     }
@@ -159,7 +162,7 @@ impl Database {
                     snmp.extend(is_snmp.then(|| format!("({id},2,1,'public')")));
                     interface = id.to_string();
                 }
-                // Reports bring fractions, checks whole numbers.
+                // Reports carry floating-point values, and checks return integers.
                 let (delay, kind) = if place.is_none() { ("1m", 0) } else { ("1s", 3) };
                 let item = first + number * each + module;
                 rows.push(format!(
@@ -190,12 +193,13 @@ impl Database {
         self.db.execute(sql).await.map_err(|e| anyhow!(e.chars().take(2_000).collect::<String>()))
     }
 
-    /// Values that can be read.
+    /// Counts the stored values.
     pub(crate) async fn values(&self) -> i64 {
         number(&self.db, "SELECT (SELECT COUNT(*) FROM history) + (SELECT COUNT(*) FROM history_uint)").await
     }
 
-    /// Those of each host's last item: as many rows to count as the product has reports.
+    /// Counts the stored values of each host's last item. The query thus counts as many rows as the query for
+    /// Elpis's reports.
     pub(crate) async fn last_values(&self, sender: Sender) -> i64 {
         let (first, last) = (sender.first_id + MODULES - 1, sender.first_id + AGENTS * MODULES);
         let items = format!("seq_{first}_to_{last}_step_{MODULES}");
@@ -206,15 +210,17 @@ impl Database {
         self.run("TRUNCATE history; TRUNCATE history_uint").await
     }
 
-    /// Checks that found nobody: a result as well, but the targets all answer.
+    /// Counts the checks that found their target down. Zabbix stores these as results too, but all targets
+    /// are up, so they are failures.
     pub(crate) async fn failed(&self) -> i64 {
         number(&self.db, "SELECT COUNT(*) FROM history_uint WHERE value=0").await
     }
 
-    /// Starts a server that knows only hosts whose names begin so, and has no values yet.
+    /// Starts a server with an empty history that monitors only the hosts whose names start with
+    /// `host_prefix`.
     pub(crate) async fn start(&self, hosts: &str, processes: Processes) -> Result<Server> {
         self.forget_values().await?;
-        // Others (3) are templates.
+        // Status 3 marks templates, which must stay unchanged.
         let known = format!("UPDATE hosts SET status=IF(host LIKE '{hosts}-%',0,1) WHERE status IN (0,1)");
         self.run(&known).await?;
         let folder = tempfile::Builder::new().prefix("elpis-zabbix").tempdir()?;
@@ -248,7 +254,7 @@ impl Database {
             let is_late = process.has_ended() || begin.elapsed() > START;
             ensure!(
                 !is_late,
-                "Zabbix's server does not start; its last lines, newest first: {}",
+                "the Zabbix server failed to start; last log lines, newest first: {}",
                 lines.join("; ")
             );
             sleep(Duration::from_millis(100)).await;
@@ -263,12 +269,12 @@ struct Item {
     oid: String,
 }
 
-/// What an active agent of Zabbix sends for its 20 values, all of them changing.
+/// Returns the request that an active Zabbix agent sends for its 20 values, all of which change.
 fn of_agent(number: u32) -> (String, Vec<u8>) {
     let (agent, round) = (number % AGENTS, number / AGENTS);
     let now = jiff::Timestamp::now();
     let (clock, ns) = (now.as_second(), now.subsec_nanosecond());
-    // A server takes each id of a session once.
+    // The server accepts each ID only once per session.
     let mut text = format!("{{\"request\":\"agent data\",\"session\":\"{agent:032x}\",\"data\":[");
     for module in 0..MODULES {
         let (comma, id) = (if module > 0 { "," } else { "" }, round * MODULES + module + 1);
@@ -282,7 +288,7 @@ fn of_agent(number: u32) -> (String, Vec<u8>) {
     (String::new(), text.into_bytes())
 }
 
-/// The next values of all hosts in a row, all of them changing.
+/// Returns a bulk request with the next values, going through all hosts in order. All values change.
 fn in_bulk(number: u32) -> (String, Vec<u8>) {
     let item = |place: u32| {
         let (round, agent, module) = (place / MODULES / AGENTS, place / MODULES % AGENTS, place % MODULES);

@@ -1,18 +1,19 @@
-//! Echo requests and replies as bytes; pure.
+//! Encodes ICMP echo requests and decodes echo replies. Performs no I/O.
 
-/// What a request carries and a reply must bring back.
+/// The fields of a request that its reply must echo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Echo {
     pub(super) id: u16,
     pub(super) sequence: u16,
-    /// Told apart by it: a late answer to an earlier request with the same numbers.
+    /// Distinguishes a reply to this request from a late reply to an earlier one with the same ID and
+    /// sequence number.
     pub(super) token: u64,
 }
 
-/// Bytes of a packet of ours.
+/// Size of an echo request, in bytes.
 pub(super) const LENGTH: usize = 8 + 8 + 40;
 
-/// An echo request. ICMPv6 checksums cover the addresses and are the kernel's.
+/// Encodes an echo request. The kernel computes the ICMPv6 checksum, because it covers the IP addresses.
 pub(super) fn request(echo: Echo, v6: bool) -> [u8; LENGTH] {
     let mut packet = [0x45_u8; LENGTH];
     packet[0] = if v6 { 128 } else { 8 };
@@ -27,7 +28,8 @@ pub(super) fn request(echo: Echo, v6: bool) -> [u8; LENGTH] {
     packet
 }
 
-/// The echo reply in a received packet, if it is one. `header`: raw IPv4 sockets deliver the IP header too.
+/// Decodes a received packet, or returns `None` if it is not an echo reply. Set `has_ip_header` for raw
+/// sockets, which also deliver the IPv4 header.
 pub(super) fn reply(packet: &[u8], v6: bool, header: bool) -> Option<Echo> {
     let packet = if header && !v6 {
         let first = *packet.first()?;
@@ -82,7 +84,7 @@ mod tests {
         packet[0] = 0;
         assert_eq!(reply(&packet, false, false), Some(ECHO));
         let mut with_header = vec![0_u8; 24];
-        with_header[0] = 0x46; // 24 bytes: options are skipped
+        with_header[0] = 0x46; // 24-byte header, whose options must be skipped
         with_header.extend_from_slice(&packet);
         assert_eq!(reply(&with_header, false, true), Some(ECHO));
         packet[0] = 129;

@@ -1,18 +1,22 @@
-//! How many objects each device takes in one request, where it is fewer than usual. Pure.
+//! Remembers the devices that accept fewer OIDs per request than the default, and their limits. Performs no
+//! I/O.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Objects of one request at most: their answer fits into one packet of 1,500 bytes unless most are long texts.
+/// Maximum number of OIDs per request. The response fits into one 1,500-byte packet unless most values are
+/// long strings.
 pub(crate) const MOST: usize = 16;
-/// After that the device may have been replaced or repaired, and the link may lose fewer packets.
+/// How long a learned limit is kept. After that, the device may have been replaced or fixed, or the link may
+/// be losing fewer packets.
 const REMEMBER: Duration = Duration::from_secs(3600);
-/// Devices remembered at most. Others are found out anew each time, which costs a few requests.
+/// Maximum number of cached devices. The limits of further devices are rediscovered each time, which costs a
+/// few requests.
 const DEVICES: usize = 10_000;
 
-/// What was learned, and when.
+/// The learned limit of each device, and when it was learned.
 #[derive(Debug, Default)]
 pub(super) struct Capacities(HashMap<SocketAddr, (usize, Instant)>);
 
@@ -24,7 +28,8 @@ impl Capacities {
         }
     }
 
-    /// True when it is news.
+    /// Records that `device` accepts at most `oid_count` OIDs per request. Returns whether this lowers its
+    /// known limit.
     pub(super) fn learn(&mut self, device: SocketAddr, objects: usize, now: Instant) -> bool {
         if objects >= self.of(device, now) {
             return false;

@@ -1,46 +1,47 @@
-//! Which objects of one device are asked for together, and what an answer means for each of them. Pure.
+//! Decides which OIDs of a device are requested together, and interprets the response for each of them.
+//! Performs no I/O.
 //!
-//! Nothing that spoils a common request may spoil a check: what such a request did not answer is asked for in smaller
-//! ones, in the end alone.
+//! A failed multi-OID request must never fail a check. OIDs that it did not return are retried in smaller
+//! requests, and finally one by one.
 
 use super::{Got, value};
 use async_snmp::{ErrorStatus, Oid, VarBind};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// Objects of one request, by their numbers.
+/// The OIDs of one request, as indexes into the batch.
 pub(super) type Request = Vec<usize>;
 
-/// What came of a request.
+/// The outcome of one request.
 #[derive(Debug)]
 pub(super) enum Answer {
     Values(Vec<VarBind>),
-    /// An error, and which object it is about, counted from 1; 0 = none.
+    /// An error status, and the 1-based index of the OID that caused it, or 0 if no OID is named.
     Refused(ErrorStatus, usize),
-    /// It did not answer, or could not be asked; why.
+    /// The device did not respond, or the request could not be sent, for the given reason.
     Nothing(String),
 }
 
-/// What follows from an answer.
+/// The results and follow-up actions that a response produces.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Next {
     pub(super) got: Vec<(usize, Got)>,
-    /// To be asked at once.
+    /// Follow-up requests to send immediately.
     pub(super) requests: Vec<Request>,
-    /// The device takes no more objects than that in one request.
+    /// The maximum number of OIDs per request that the device accepts, if the response revealed a limit.
     pub(super) capacity: Option<usize>,
 }
 
 #[derive(Debug)]
 struct Object {
     oid: Oid,
-    /// It was asked for in a request of its own: that answer decides.
+    /// Whether the OID was requested on its own, in which case that response is authoritative.
     alone: bool,
-    /// Why there is no value yet.
+    /// The reason why there is no value yet.
     why: String,
 }
 
-/// The objects without a value.
+/// The OIDs of a batch that have no result yet.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     open: BTreeMap<usize, Object>,
@@ -56,7 +57,7 @@ impl Group {
         self.open.is_empty()
     }
 
-    /// A new try: requests for all open objects, with at most `capacity` in each.
+    /// Starts a new attempt. Returns requests for all pending OIDs, with at most `capacity` OIDs each.
     pub(super) fn begin(&mut self, capacity: usize) -> Vec<Request> {
         self.impatient = false;
         self.open.values_mut().for_each(|object| object.alone = false);
@@ -64,7 +65,8 @@ impl Group {
         self.requests(open.chunks(capacity.max(1)).map(<[usize]>::to_vec))
     }
 
-    /// The device has been silent for long: it may not answer common requests. They still count if it does.
+    /// Returns single-OID requests for the pending OIDs. Called when the device is slow to respond, because
+    /// it may be ignoring multi-OID requests. Late responses to those requests are still accepted.
     pub(super) fn hurry(&mut self) -> Vec<Request> {
         self.impatient = true;
         let open: Request = self.open.keys().copied().collect();
@@ -93,12 +95,13 @@ impl Group {
         next
     }
 
-    /// The objects that have no value after the last try, and why.
+    /// Returns the OIDs that have no value after the last attempt, each with the reason.
     pub(super) fn rest(self) -> impl Iterator<Item = (usize, String)> {
         self.open.into_iter().map(|(number, object)| (number, object.why))
     }
 
-    /// Leaves out what is known by now or is already asked for alone.
+    /// Builds requests from `candidates`, omitting OIDs that already have a result or were already requested
+    /// individually.
     fn requests(&mut self, wanted: impl Iterator<Item = Request>) -> Vec<Request> {
         let mut requests = Vec::new();
         for mut request in wanted {
@@ -120,15 +123,15 @@ impl Group {
         let got = match answer {
             Answer::Values(values) => match &values[..] {
                 [only] if only.oid == *oid => got(peer, only),
-                _ => Got::Missing(format!("{peer} answered with another object than {oid}")),
+                _ => Got::Missing(format!("{peer} responded with an OID other than {oid}")),
             },
             Answer::Refused(ErrorStatus::NoSuchName, _) => missing(peer, oid),
             Answer::Refused(status, _) => {
-                *why = format!("no value of {oid} from {peer}: it answered with the error {status}");
+                *why = format!("no value for {oid} from {peer}: the device returned the error {status}");
                 return None;
             }
             Answer::Nothing(reason) => {
-                *why = format!("no value of {oid} from {peer}: {reason}");
+                *why = format!("no value for {oid} from {peer}: {reason}");
                 return None;
             }
         };
@@ -144,7 +147,7 @@ impl Group {
                 (vec![left.to_vec(), right.to_vec()], Some(left.len()))
             }
             Answer::Refused(_, at) if (1..=request.len()).contains(&at) => {
-                // The named one is asked for again, too: some devices count wrong.
+                // Retry the OID named in the error too, because some devices report the wrong index.
                 let mut others = request.to_vec();
                 let named = others.remove(at - 1);
                 (vec![vec![named], others], None)
@@ -180,7 +183,7 @@ fn got(peer: SocketAddr, binding: &VarBind) -> Got {
 }
 
 fn missing(peer: SocketAddr, oid: &Oid) -> Got {
-    Got::Missing(format!("{peer} has no object {oid}"))
+    Got::Missing(format!("OID {oid} does not exist on {peer}"))
 }
 
 #[cfg(test)]
@@ -202,7 +205,7 @@ mod tests {
         group
     }
 
-    /// Each object has ten times its number as its value.
+    /// Returns a response in which each OID's value is ten times its index.
     fn values(request: &[usize]) -> Answer {
         let value = |number: &usize| VarBind::new(oid(*number), Value::Integer(*number as i32 * 10));
         Answer::Values(request.iter().map(value).collect())
@@ -230,7 +233,7 @@ mod tests {
             VarBind::new(oid(1), Value::NoSuchInstance),
         ];
         let next = group.answered(peer(), &[0, 1, 2], Answer::Values(answer));
-        let missing = (1, Got::Missing("10.0.0.1:161 has no object 1.3.6.1.1".into()));
+        let missing = (1, Got::Missing("OID 1.3.6.1.1 does not exist on 10.0.0.1:161".into()));
         assert_eq!(next.got, [got(&[0]), vec![missing], got(&[2])].concat());
         assert!(group.is_done() && next.requests.is_empty() && next.capacity.is_none());
     }
@@ -266,7 +269,7 @@ mod tests {
         assert_eq!((next.requests, next.capacity), (vec![vec![1], vec![0, 2, 3]], None));
         let next = group.answered(peer(), &[1], no_such(1));
         assert!(matches!(&next.got[..], [(1, Got::Missing(_))]));
-        // Nothing named: nobody knows which ones are to blame.
+        // The error names no OID, so any of them could be the cause.
         let next = group.answered(peer(), &[0, 2, 3], Answer::Refused(ErrorStatus::GenErr, 0));
         assert_eq!((next.requests, next.capacity), (vec![vec![0], vec![2], vec![3]], Some(1)));
     }

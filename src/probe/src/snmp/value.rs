@@ -1,21 +1,22 @@
-//! What the value of an SNMP object is to a module. Pure.
+//! Converts SNMP values to module values. Performs no I/O.
 
 use super::Got;
 use crate::{Failure, Found, pattern};
 use async_snmp::{Oid, Value};
 use elpis_monitor::{Kind, parse_number};
 
-/// Physical addresses of interfaces: six bytes that may all be letters.
+/// OID prefix of `ifPhysAddress`. These values are always shown as hex, because all six bytes of a MAC
+/// address may happen to be printable.
 const ADDRESSES: &str = "1.3.6.1.2.1.2.2.1.6.";
 
-/// Bytes as text where they are one, else as hexadecimal digits.
+/// Formats an octet string as text if it is printable, and as hex otherwise.
 fn octets(bytes: &[u8], oid: &Oid) -> String {
     let hex = || bytes.iter().map(|b| format!("{b:02X}")).collect::<Vec<_>>().join(" ");
     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
     if end == 0 && !bytes.is_empty() || oid.to_string().starts_with(ADDRESSES) {
         return hex();
     }
-    // C programs fill a text up with zeros, and may leave some between two.
+    // C programs pad strings with NUL bytes, and may leave some between two strings.
     let text = pattern::text(&bytes[..end]).replace('\0', " ");
     let readable = |c: char| !c.is_control() || matches!(c, '\t' | '\n' | '\r');
     if text.chars().all(readable) && bytes[..end].iter().filter(|byte| **byte == 0).count() <= end / 4 {
@@ -25,7 +26,7 @@ fn octets(bytes: &[u8], oid: &Oid) -> String {
     }
 }
 
-/// Numbers that SNMP packs into opaque values: `9F 78 04` and four bytes, `9F 79 08` and eight.
+/// Decodes a float in an Opaque value: `9F 78 04` followed by four bytes, or `9F 79 08` followed by eight.
 fn packed(bytes: &[u8]) -> Option<String> {
     match bytes {
         [0x9f, 0x78, 4, rest @ ..] => rest.try_into().ok().map(|rest| f32::from_be_bytes(rest).to_string()),
@@ -34,7 +35,8 @@ fn packed(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// A value without its type; surrounding quotes removed; `None` for "there is no such object".
+/// Formats a value without its type and without surrounding quotes. Returns `None` if the value means that
+/// the OID does not exist.
 pub(super) fn plain(value: &Value, oid: &Oid) -> Option<String> {
     let text = match value {
         Value::Integer(n) => n.to_string(),
@@ -50,11 +52,11 @@ pub(super) fn plain(value: &Value, oid: &Oid) -> Option<String> {
     Some(quoted.unwrap_or(&text).to_owned())
 }
 
-/// From what was got to the value of a module.
+/// Converts the result of a GET to a value of the module's type.
 pub(crate) fn judge(got: Result<Got, Failure>, kind: Kind, dead_is_zero: bool) -> Result<Found, Failure> {
     match (got?, kind) {
         (Got::Value(text), Kind::Boolean) if text.trim() == "1" => Ok("1".to_owned().into()),
-        (Got::Value(text), Kind::Boolean) => Ok(Found::down(format!("the value is {text:?}, 1 is expected"))),
+        (Got::Value(text), Kind::Boolean) => Ok(Found::down(format!("the value is {text:?}, expected 1"))),
         (Got::Nothing(why) | Got::Missing(why), Kind::Boolean) if dead_is_zero => Ok(Found::down(why)),
         (Got::Nothing(why) | Got::Missing(why), _) => Err(Failure::Failed(why)),
         (Got::Value(text), Kind::Text) => Ok(text.into()),

@@ -1,4 +1,4 @@
-//! One request and its answer.
+//! Sends one SNMP request and receives its response.
 
 use super::group::Answer;
 use async_snmp::message::CommunityMessage;
@@ -11,20 +11,20 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-/// Sockets a family. The system keeps about 270 answers for one that is not read for a moment; after a takeover
-/// thousands arrive at once.
+/// Number of sockets per address family. The kernel buffers only about 270 responses per socket while it is
+/// not being read, and thousands arrive at once after a failover.
 const SOCKETS: usize = 32;
 
-/// Who is asked, and how.
+/// The address and parameters for querying a device.
 pub(super) struct Device {
     pub(super) peer: SocketAddr,
     pub(super) version: CommunityVersion,
     pub(super) community: Community,
-    /// Time that it has for an answer.
+    /// Timeout for a response.
     pub(super) timeout: Duration,
 }
 
-/// Sockets for all requests, by target; each opened with the first request.
+/// The sockets shared by all requests, selected by target address. Each is opened on first use.
 #[derive(Default)]
 pub(super) struct Sockets {
     four: [OnceCell<UdpTransport>; SOCKETS],
@@ -32,14 +32,15 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// The socket that asks this target.
+    /// Returns the socket for `target`, opening it if necessary.
     pub(super) async fn open(&self, target: IpAddr) -> async_snmp::Result<&UdpTransport> {
         let (cells, any) = if target.is_ipv4() { (&self.four, "0.0.0.0:0") } else { (&self.six, "[::]:0") };
         cells[place(target)].get_or_try_init(|| UdpTransport::bind(any)).await
     }
 }
 
-/// Asks once for these objects. Repeating is up to the caller, so that each packet asks the gate.
+/// Sends one GET request for `oids`. Retries are left to the caller, so that the lease is checked before each
+/// packet.
 pub(super) async fn get(socket: &UdpTransport, device: &Device, oids: &[Oid], deadline: Instant) -> Answer {
     match exchange(socket, device, oids, deadline).await {
         Ok(pdu) if pdu.is_error() => {
@@ -47,7 +48,7 @@ pub(super) async fn get(socket: &UdpTransport, device: &Device, oids: &[Oid], de
         }
         Ok(pdu) => Answer::Values(pdu.into_varbinds()),
         Err(error) if matches!(*error, Error::Timeout { .. }) => {
-            Answer::Nothing(format!("it did not answer within {} s", device.timeout.as_secs_f32()))
+            Answer::Nothing(format!("no response within {} s", device.timeout.as_secs_f32()))
         }
         Err(error) => Answer::Nothing(error.to_string()),
     }

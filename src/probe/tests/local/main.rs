@@ -1,5 +1,5 @@
-//! Probes against listeners on 127.0.0.0/8.
-#![allow(clippy::unwrap_used)] // helpers of tests stand outside #[test]
+//! Tests probes against listeners on 127.0.0.0/8.
+#![allow(clippy::unwrap_used)] // test helpers are outside #[test] functions
 
 mod snmp;
 
@@ -32,7 +32,8 @@ fn kind(name: &str) -> ModuleType {
     ModuleType::from_name(name).unwrap()
 }
 
-/// A server that greets, answers each line with `answer(line)` and keeps the connection open.
+/// Starts a server that sends `greeting`, replies to each line with `respond(line)` and keeps the connection
+/// open.
 async fn server(greeting: &'static str, answer: fn(&str) -> &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -78,7 +79,7 @@ async fn tcp_booleans_walk_the_pairs_and_stop_as_soon_as_the_text_is_in() {
         let result = prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await;
         assert_eq!(result.outcome, Outcome::Data(wanted.into()), "{send} {expect}");
     }
-    assert!(start.elapsed() < Duration::from_secs(2), "the server never closes, so it must stop by the text");
+    assert!(start.elapsed() < Duration::from_secs(2), "the server never closes the connection, so the probe must stop when the expected text arrives");
     let check = Check { port: at.port(), expect: "nothing".into(), timeout_s: 1, ..Check::default() };
     let result = prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await;
     assert_eq!(result.outcome, Outcome::Data("0".into()));
@@ -141,7 +142,7 @@ async fn the_gate_is_asked_again_before_each_send() {
     let at = server("220\r\n", smtp).await;
     let open = Arc::new(AtomicBool::new(true));
     let gate = Arc::clone(&open);
-    // Open for the connection, closed for what follows.
+    // The lease is valid for the connection attempt and expires afterwards.
     let once = Prober::new(Limits::default(), Arc::new(move || gate.swap(false, Ordering::SeqCst)));
     let check = Check { port: at.port(), send: "HELO x^M".into(), expect: "250".into(), ..Check::default() };
     assert_eq!(once.run(&check, kind("remote_tcp_proc"), "127.0.0.1").await.outcome, Outcome::Withdrawn);
@@ -196,10 +197,10 @@ async fn icmp_reaches_two_thousand_local_addresses_or_names_the_missing_right() 
                 assert!(text.contains("CAP_NET_RAW") && text.contains("setcap"), "{text}");
                 return;
             }
-            Outcome::Withdrawn => panic!("the gate is open"),
+            Outcome::Withdrawn => panic!("the lease is valid, so the probe must not be cancelled"),
         }
     }
-    assert_eq!(answered, 2000, "in {:?}", start.elapsed());
+    assert_eq!(answered, 2000, "after {:?}", start.elapsed());
     let trip = prober.run(&Check::default(), kind("remote_icmp"), "127.0.0.1").await;
     let Outcome::Data(ms) = trip.outcome else { panic!("{trip:?}") };
     assert!(ms.parse::<f64>().unwrap() < 1000.0);

@@ -1,4 +1,4 @@
-//! SNMP checks against a device on the loopback that behaves as some do.
+//! Tests SNMP checks against a fake loopback device that imitates the quirks of real devices.
 
 use crate::kind;
 use async_snmp::message::CommunityMessage;
@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::net::UdpSocket;
 
-/// What a device was asked.
+/// A request that the device received.
 #[derive(Clone, Debug)]
 struct Asked {
-    /// Requests before this one.
+    /// Number of earlier requests.
     before: usize,
     version: Version,
     community: String,
@@ -23,7 +23,8 @@ struct Asked {
 }
 
 impl Asked {
-    /// What a correct device answers: the last number of each object, and no object above 1,000.
+    /// Returns the response of a well-behaved device. Each OID's value is its last arc, and OIDs whose last
+    /// arc exceeds 1,000 do not exist.
     fn answer(&self) -> Option<Answer> {
         let exists = |oid: &Oid| oid.arcs().last().is_some_and(|last| *last <= 1_000);
         if let Some(at) = self.oids.iter().position(|oid| !exists(oid))
@@ -106,7 +107,7 @@ impl Device {
         }
     }
 
-    /// Objects in each request since the last look.
+    /// Returns the number of OIDs in each request received since the last call.
     fn sizes(&self) -> Vec<usize> {
         self.asked.lock().unwrap().drain(..).map(|asked| asked.oids.len()).collect()
     }
@@ -116,7 +117,7 @@ fn prober(timeout: Duration) -> Prober {
     Prober::new(Limits { snmp_timeout: timeout, ..Limits::default() }, Arc::new(|| true))
 }
 
-/// Runs checks that are due together; the result of each, in their order.
+/// Runs checks that are due at the same time, and returns their results in the same order.
 async fn run(prober: &Prober, kind_name: &str, checks: &[Check]) -> Vec<ProbeResult> {
     let question = |check| Question { check, kind: kind(kind_name), target: "127.0.0.1" };
     let results = Mutex::new(BTreeMap::new());
@@ -124,13 +125,13 @@ async fn run(prober: &Prober, kind_name: &str, checks: &[Check]) -> Vec<ProbeRes
     futures_util::future::join_all(groups.into_iter().map(async |group| {
         let questions: Vec<_> = group.iter().map(|(_, check)| question(check)).collect();
         let give = |at: usize, result| {
-            assert!(results.lock().unwrap().insert(group[at].0, result).is_none(), "a second result");
+            assert!(results.lock().unwrap().insert(group[at].0, result).is_none(), "a check produced more than one result");
         };
         prober.run_together(&questions, give).await;
     }))
     .await;
     let results = results.into_inner().unwrap();
-    assert_eq!(results.len(), checks.len(), "each check has a result");
+    assert_eq!(results.len(), checks.len(), "every check must have a result");
     results.into_values().collect()
 }
 
@@ -175,7 +176,7 @@ async fn a_missing_object_concerns_its_own_check_in_both_versions() {
         checks.iter_mut().for_each(|check| check.send = version.into());
         let results = outcomes(&run(&prober(LONG), "remote_snmp", &checks).await);
         assert_eq!((&results[..2], &results[3..]), (&values([1, 2])[..], &values([4])[..]));
-        let words = format!("127.0.0.1:{} has no object 1.3.6.1.2.1.2.2.1.10.1001", device.port);
+        let words = format!("OID 1.3.6.1.2.1.2.2.1.10.1001 does not exist on 127.0.0.1:{}", device.port);
         assert_eq!(results[2], Outcome::Error(words));
         assert_eq!(device.sizes().len(), requests, "version {version}");
     }
@@ -200,7 +201,7 @@ async fn a_lost_packet_costs_no_check_its_only_try() {
     checks.iter_mut().for_each(|check| (check.retries, check.timeout_s) = (1, 8));
     let begin = Instant::now();
     assert_eq!(outcomes(&run(&prober(LONG), "remote_snmp", &checks).await), values(0..10));
-    assert!(begin.elapsed() < Duration::from_secs(8), "within the time of one try");
+    assert!(begin.elapsed() < Duration::from_secs(8), "must finish within the timeout of one attempt");
 }
 
 #[tokio::test]
@@ -215,7 +216,7 @@ async fn a_device_that_ignores_common_requests_is_asked_singly_from_then_on() {
 
 #[tokio::test]
 async fn communities_are_not_mixed() {
-    // Each community may read its own half of the objects.
+    // Each community may read only its own half of the OIDs.
     let guarded = |asked: &Asked| {
         let own = if asked.community == "secret" { 10..20 } else { 0..10 };
         let reads = |oid: &Oid| own.contains(oid.arcs().last().unwrap());
@@ -236,9 +237,9 @@ async fn each_check_of_a_silent_device_has_its_own_reason() {
     checks[1].oid = "ifInOctets".into();
     let results = outcomes(&run(&prober, "remote_snmp", &checks).await);
     for (number, words) in [
-        (0, "no value of 1.3.6.1.2.1.2.2.1.10.0 from 127.0.0.1:"),
-        (1, "\"ifInOctets\" is not a numeric SNMP object"),
-        (2, "it did not answer within 0.3 s"),
+        (0, "no value for 1.3.6.1.2.1.2.2.1.10.0 from 127.0.0.1:"),
+        (1, "\"ifInOctets\" is not a numeric SNMP OID"),
+        (2, "no response within 0.3 s"),
     ] {
         assert!(matches!(&results[number], Outcome::Error(why) if why.contains(words)), "{results:?}");
     }

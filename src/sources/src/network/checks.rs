@@ -1,4 +1,4 @@
-//! The checks that were given, by module, agent and shard. Pure.
+//! The assigned checks, indexed by module, agent and shard. Performs no I/O.
 
 use elpis_monitor::{AgentId, Check, ModuleId, ModuleType};
 use elpis_probe::Question;
@@ -6,7 +6,7 @@ use elpis_source_api::{AgentChecks, Order};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-/// A check, with what its agent adds.
+/// An assigned check, combined with the details of its agent.
 #[derive(Debug, PartialEq)]
 pub(super) struct Held {
     pub(super) agent: AgentId,
@@ -23,11 +23,11 @@ impl Held {
     }
 }
 
-/// All of them.
+/// All checks that are assigned to this network server.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
     held: HashMap<ModuleId, Arc<Held>>,
-    /// What is asked is the same of many agents, and kept once.
+    /// Interned check parameters. Many agents have identical ones, which are stored only once.
     asked: HashSet<Arc<Check>>,
     shards: BTreeMap<u16, HashMap<AgentId, Vec<ModuleId>>>,
 }
@@ -37,7 +37,7 @@ impl Checks {
         self.held.get(&module)
     }
 
-    /// Takes an agent's checks as they are now; gives back the modules that are no check any more.
+    /// Replaces an agent's checks. Returns the modules whose checks were removed.
     pub(super) fn put(&mut self, given: &AgentChecks) -> Vec<ModuleId> {
         let AgentChecks { agent, shard, address, checks } = given;
         let modules: Vec<ModuleId> = checks.iter().map(|order| order.module).collect();
@@ -50,7 +50,7 @@ impl Checks {
         let before =
             if modules.is_empty() { agents.remove(agent) } else { agents.insert(*agent, modules.clone()) };
         let mut gone = before.unwrap_or_default();
-        // Both lists are sorted by module, as agents are.
+        // Both lists are sorted by module ID, because the data server sends an agent's checks in that order.
         gone.retain(|module| modules.binary_search(module).is_err());
         for module in &gone {
             self.held.remove(module);
@@ -70,7 +70,7 @@ impl Checks {
         kept
     }
 
-    /// Takes all agents of a shard; gives back the modules that are no check any more.
+    /// Replaces the checks of all agents of a shard. Returns the modules whose checks were removed.
     pub(super) fn put_shard(&mut self, shard: u16, agents: &[AgentChecks]) -> Vec<ModuleId> {
         let stays = |agent: &AgentId| agents.iter().any(|given| given.agent == *agent);
         let known: Vec<AgentId> = self.shards.get(&shard).into_iter().flatten().map(|(id, _)| *id).collect();
@@ -79,7 +79,7 @@ impl Checks {
         left.iter().chain(agents).flat_map(|given| self.put(given)).collect()
     }
 
-    /// Forgets a shard; gives back its modules.
+    /// Removes a shard and returns its modules.
     pub(super) fn remove_shard(&mut self, shard: u16) -> Vec<ModuleId> {
         let modules: Vec<ModuleId> =
             self.shards.remove(&shard).into_iter().flatten().flat_map(|(_, modules)| modules).collect();
@@ -89,7 +89,8 @@ impl Checks {
         modules
     }
 
-    /// Checks a second of each shard that has any, and 0 for these others.
+    /// Returns the load of each shard in checks per second. Shards listed in `shards` that have no checks are
+    /// included with a load of 0.
     pub(super) fn loads(&self, shards: impl Iterator<Item = u16>) -> Vec<(u16, f32)> {
         let mut loads: BTreeMap<u16, f32> = shards.map(|shard| (shard, 0.0)).collect();
         for held in self.held.values() {

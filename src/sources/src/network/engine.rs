@@ -1,4 +1,4 @@
-//! The main loop.
+//! The network server's main loop.
 
 use super::NetworkConfig;
 use super::checks::{Checks, Held};
@@ -16,29 +16,29 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Probes begun in one round, results taken in one round.
+/// Maximum number of probes started, and of results processed, per loop iteration.
 const PER_ROUND: usize = 1000;
-/// Results that wait for the judge at most: above that no check begins.
+/// Maximum number of uncommitted results. No checks are started while the backlog is this large.
 const BACKLOG: usize = 50_000;
-/// Results are delivered this often, or when so many wait.
+/// Results are delivered at this interval, or as soon as `DELIVERY_THRESHOLD` of them are queued.
 const DELIVER: Duration = Duration::from_millis(10);
 const DELIVER_AT: usize = 500;
-/// How long probes of a shard that leaves may take to end.
+/// Time to wait for the running probes of a shard that is moving away.
 const ABANDON: Duration = Duration::from_millis(200);
-/// How long a stop may take to deliver what is there.
+/// Time allowed for delivering the remaining results during shutdown.
 const STOP_LIMIT: Duration = Duration::from_secs(3);
-/// Longest sleep of the loop.
+/// Maximum time that the loop sleeps.
 const ROUND: Duration = Duration::from_millis(250);
-/// A loop that does not come round for this long is hung.
+/// The loop is considered hung if it does not complete an iteration within this time.
 const STALL: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_secs(1);
-/// A check that runs for longer is told to the judge.
+/// Checks that run for longer than this are reported to the data server as in progress.
 const LONG: Duration = Duration::from_secs(1);
 const LOAD_EVERY: Duration = Duration::from_secs(30);
-/// After shards came the load is told without waiting for the rest of that.
+/// Delay before the load is reported after new shards arrive, instead of waiting for the regular interval.
 const LOAD_SOON: Duration = Duration::from_secs(1);
 
-/// A probe that is over.
+/// A finished probe.
 #[derive(Debug)]
 struct Probed {
     due: Due,
@@ -46,7 +46,7 @@ struct Probed {
     found: ProbeResult,
 }
 
-/// Shards on their way out: their probes end, then the judge is told.
+/// Shards that are moving away. The data server is notified once their probes have finished.
 #[derive(Debug)]
 struct Leaving {
     judge: NodeId,
@@ -58,18 +58,19 @@ pub(super) struct Engine {
     link: Link,
     judges: Judges,
     prober: Arc<Prober>,
-    /// The session in which the checks were given: in no other one may a packet leave.
+    /// The session in which the checks were assigned. No packet may be sent in any other session.
     session: Arc<AtomicU64>,
     in_flight: usize,
     probed_in: mpsc::Sender<Probed>,
     probed: mpsc::Receiver<Probed>,
-    /// Probes under way, with the shard and the begin of each.
+    /// Running probes, each with its shard and start time.
     running: HashMap<ModuleId, (u16, Instant)>,
-    /// Shards whose checks run here, and who judges them.
+    /// The shards whose checks run here, each with the node whose data server owns it.
     wants: BTreeMap<u16, NodeId>,
     checks: Checks,
     planner: Planner,
-    /// Forced runs that do not stand yet, and their shards: until then the judge may ask for them again.
+    /// Forced runs whose results are not committed yet, with their shards. Until the commit, the data server
+    /// may request them again.
     forced: HashMap<ModuleId, u16>,
     leaving: Vec<Leaving>,
     next_delivery: Instant,
@@ -111,7 +112,7 @@ impl Engine {
         }
     }
 
-    /// Works until told to stop.
+    /// Runs the loop until `stop` is cancelled and the shutdown has finished.
     pub(super) async fn run(&mut self, stop: &CancellationToken) {
         let progress = self.link.progress();
         progress.expect_bumps(STALL);
@@ -154,7 +155,7 @@ impl Engine {
         }
     }
 
-    /// When there is something to do without a message.
+    /// Returns the time at which the loop must wake up even if no message arrives.
     fn next_at(&mut self) -> Instant {
         let now = Instant::now();
         let mut until = (now + ROUND).min(self.next_tick);
@@ -180,13 +181,14 @@ impl Engine {
             && self.link.gate().session_if_valid() == Some(self.session.load(Ordering::Relaxed))
     }
 
-    /// A new session means that this node's shards were given away: what was told of them is void.
+    /// Discards all check assignments when the session changes. A new session means that this node's shards
+    /// were reassigned, so the old assignments are invalid.
     fn follow_session(&mut self) {
         let session = self.link.gate().lease().session;
         if self.session.swap(session, Ordering::Relaxed) == session {
             return;
         }
-        tracing::info!(session, "a new session: its checks are asked for anew");
+        tracing::info!(session, "new session; requesting the check assignments again");
         (self.checks, self.planner) = (Checks::default(), Planner::default());
         self.forced.clear();
         self.judges.begin_anew();
@@ -217,7 +219,7 @@ impl Engine {
             Heard::Leaving(shards) => self.leave(judge, shards),
             Heard::Shards(shards) => {
                 for (shard, agents) in shards {
-                    // Said before the judge heard that another node runs them.
+                    // The data server sent these checks before it learned that another node runs them.
                     if !self.wants.contains_key(&shard) {
                         continue;
                     }
@@ -259,7 +261,7 @@ impl Engine {
     }
 
     fn leave(&mut self, judge: NodeId, shards: Vec<u16>) {
-        // The next judge may have given its checks already.
+        // Keep the checks of a shard whose new owner may already have sent its assignments.
         for shard in shards.iter().filter(|shard| self.wants.get(shard) == Some(&judge)) {
             for module in self.checks.remove_shard(*shard) {
                 self.planner.remove(module);
@@ -299,7 +301,8 @@ impl Engine {
         for group in together(begun, |(_, held)| held.question()) {
             let (prober, out, end) = (self.prober.clone(), self.probed_in.clone(), self.probes.clone());
             tokio::spawn(end.run_until_cancelled_owned(async move {
-                // Room for all results before anything is asked: one that waited for it would hold up the others.
+                // Reserve channel capacity for all results before probing. Otherwise a result that waits for
+                // capacity would delay the rest of the batch.
                 let Ok(mut places) = out.reserve_many(group.len()).await else { return };
                 let questions: Vec<_> = group.iter().map(|(_, held)| held.question()).collect();
                 let give = |at: usize, found| {
@@ -362,12 +365,13 @@ impl Engine {
     }
 }
 
-/// PURE: what a module's page says of a check that brought a value.
+/// Returns the note shown on the module's page for a check that produced a value. Adds a warning if the check
+/// took longer than its interval.
 fn remark(note: String, took_s: u64, interval_s: u64) -> String {
     if took_s <= interval_s {
         return note;
     }
-    // Whole tens, so that the sentence stays the same.
+    // Round down to tens of seconds, so that the note does not change with every run.
     let about_s = if took_s < 10 { took_s } else { took_s / 10 * 10 };
     let slow = format!("takes longer than its interval: about {about_s} s, the interval is {interval_s} s");
     if note.is_empty() { slow } else { format!("{note}; {slow}") }

@@ -1,4 +1,4 @@
-//! The judges of the shards whose checks run here: this node's own, and those of other nodes.
+//! Connections to the data servers, local and remote, that own the shards whose checks run here.
 
 use elpis_monitor::ModuleId;
 use elpis_node_api::{NodeId, Role};
@@ -9,13 +9,13 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Without its own judge for so long this server cannot work.
+/// The network server is unhealthy if the local data server is unreachable for longer than this.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 struct One {
     judge: Judge,
-    /// Since when it is away, and why.
+    /// Since when and why the data server is unreachable, if it is.
     away: Option<(Instant, String)>,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Judges {
     name: String,
     node_socket: PathBuf,
     all: BTreeMap<NodeId, One>,
-    /// Who judges each shard whose checks run here.
+    /// The owning node of each shard whose checks run here.
     of: BTreeMap<u16, NodeId>,
 }
 
@@ -35,7 +35,8 @@ impl Judges {
         Judges { node, name: name.to_owned(), node_socket: node_socket.to_owned(), all, of }
     }
 
-    /// From now on the checks of these shards run here, for these judges; what waits goes to whom it belongs.
+    /// Sets the shards whose checks run here, and their owners. Uncommitted readings are rerouted to their
+    /// shard's new owner.
     pub(super) fn want(&mut self, of: BTreeMap<u16, NodeId>) {
         let mut wants: BTreeMap<NodeId, Vec<u16>> = self.all.keys().map(|node| (*node, Vec::new())).collect();
         for (shard, node) in &of {
@@ -50,7 +51,7 @@ impl Judges {
             };
             let one = self.all.entry(node).or_insert_with(|| One {
                 judge: Judge::open(way(), Role::NetworkServer.as_str(), &self.name),
-                away: Some((Instant::now(), "the judge has not answered yet".to_owned())),
+                away: Some((Instant::now(), "the data server has not responded yet".to_owned())),
             });
             homeless.extend(one.judge.take_back(|reading| self.of.get(&reading.shard()) == Some(&node)));
             one.judge.want(shards);
@@ -61,14 +62,15 @@ impl Judges {
         self.all.retain(|node, one| !is_idle(node, one));
     }
 
-    /// Forgets all readings, and asks for all checks anew.
+    /// Discards all readings and requests all check assignments again.
     pub(super) fn begin_anew(&mut self) {
         let of = std::mem::take(&mut self.of);
         self.want(BTreeMap::new());
         self.want(of);
     }
 
-    /// What the next of them says, and which. May be cancelled.
+    /// Waits for the next event from any data server, and returns it with that server's node. This method is
+    /// cancel safe.
     pub(super) async fn hear(&mut self) -> (NodeId, Heard) {
         let (node, heard) = std::future::poll_fn(|context| {
             for (node, one) in &mut self.all {
@@ -83,11 +85,11 @@ impl Judges {
         match &heard {
             Heard::Met => {
                 if let Some((since, _)) = one.away.take() {
-                    tracing::info!(node, away_ms = since.elapsed().as_millis(), "the judge is there");
+                    tracing::info!(node, away_ms = since.elapsed().as_millis(), "connected to the data server");
                 }
             }
             Heard::Lost(why) => {
-                tracing::warn!(node, %why, waiting = one.judge.waiting(), "the judge is away; results wait");
+                tracing::warn!(node, %why, waiting = one.judge.waiting(), "the data server is unreachable; queueing results");
                 let since = one.away.as_ref().map_or_else(Instant::now, |(since, _)| *since);
                 one.away = Some((since, why.clone()));
             }
@@ -96,13 +98,15 @@ impl Judges {
         (node, heard)
     }
 
-    /// Why this server cannot work; empty = it can. Another node's judge may be away by its own fault.
+    /// Returns the reason why the network server is unhealthy, or an empty string if it is healthy. Only the
+    /// local data server counts, because an unreachable remote one may be the other node's fault.
     pub(super) fn trouble(&self) -> &str {
         let own = self.all.get(&self.node).and_then(|one| one.away.as_ref());
         own.filter(|(since, _)| since.elapsed() > PATIENCE).map_or("", |(_, why)| why)
     }
 
-    /// Takes a result; one that is nobody's any more is dropped: its check runs elsewhere.
+    /// Queues a result for the owner of its shard. The result is dropped if the shard's checks now run
+    /// elsewhere.
     pub(super) fn push(&mut self, reading: Reading) {
         let judge = self.of.get(&reading.shard()).and_then(|node| self.all.get_mut(node));
         if let Some(one) = judge {
@@ -114,12 +118,12 @@ impl Judges {
         self.all.values_mut().for_each(|one| one.judge.send());
     }
 
-    /// Results that do not stand yet.
+    /// Returns the number of uncommitted results.
     pub(super) fn backlog(&self) -> usize {
         self.all.values().map(|one| one.judge.backlog()).sum()
     }
 
-    /// Results that could go now.
+    /// Returns the number of unsent results for the data servers that are connected.
     pub(super) fn waiting(&self) -> usize {
         self.all.values().filter(|one| one.away.is_none()).map(|one| one.judge.waiting()).sum()
     }
@@ -131,7 +135,7 @@ impl Judges {
         }
     }
 
-    /// Nothing more comes of these shards to the judge that gives them away.
+    /// Notifies the data server that is handing these shards over that no more readings for them will follow.
     pub(super) fn finish(&mut self, node: NodeId, shards: &[u16]) {
         if let Some(one) = self.all.get_mut(&node) {
             one.judge.finish(shards);

@@ -1,45 +1,47 @@
-//! Which check runs next. Pure: a heap over [`schedule::due`], whose first answer is kept.
+//! Decides which check runs next. Due times come from [`schedule::due`] and are stored in a heap, so each is
+//! computed once and then stays fixed. Performs no I/O.
 
 use elpis_monitor::{ModuleId, schedule};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
-/// A check that is to run now.
+/// A check that is due to run now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
-    /// Which.
+    /// The module to check.
     pub module: ModuleId,
-    /// The slot it answers for, Unix seconds.
+    /// The slot that the run belongs to, in Unix seconds.
     pub slot: i64,
-    /// It was asked for by a person.
+    /// Whether a user requested this run.
     pub forced: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     interval_s: u32,
-    /// Newest slot that was run or recorded.
+    /// The latest slot that was run or recorded.
     last_slot: i64,
-    /// Heap items of older versions are dead.
+    /// Version of the entry's current heap item. Items with any other version are stale.
     version: u32,
     running: bool,
     forced: bool,
 }
 
-/// Times of all checks of the shards that are held. Times in cluster time.
+/// The schedule of all checks of the assigned shards. All times are cluster time.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     entries: HashMap<ModuleId, Entry>,
-    /// (time in Unix milliseconds, module, slot, version)
+    /// Min-heap of (due time in Unix milliseconds, module, slot, version).
     heap: BinaryHeap<Reverse<(i64, ModuleId, i64, u32)>>,
     versions: u32,
 }
 
-/// Pause before a check that sent nothing (the lease ran out) is tried again.
+/// Delay in milliseconds before retrying a check that sent nothing because the lease had expired.
 const AGAIN_MS: i64 = 500;
 
 impl Planner {
-    /// A check comes in, or its interval changes. A running one keeps running; its next slot follows the new interval.
+    /// Adds a check or updates its schedule. A running check continues, and its next slot follows the new
+    /// interval.
     pub fn set(&mut self, module: ModuleId, interval_s: u32, last_slot: i64, forced: bool, now_ms: i64) {
         if let Some(entry) = self.entries.get_mut(&module) {
             let same = entry.interval_s == interval_s;
@@ -57,12 +59,12 @@ impl Planner {
         self.push(module, now_ms, now_ms);
     }
 
-    /// A check goes: deleted, disabled, or its shard is not held any more.
+    /// Removes a check that was deleted or disabled, or whose shard is no longer assigned to this node.
     pub fn remove(&mut self, module: ModuleId) {
         self.entries.remove(&module);
     }
 
-    /// When the next check is to run, Unix milliseconds.
+    /// Returns the time at which the next check is due, in Unix milliseconds.
     pub fn next_at(&mut self) -> Option<i64> {
         while let Some(Reverse((at, module, _, version))) = self.heap.peek() {
             if self.entries.get(module).is_some_and(|e| e.version == *version && !e.running) {
@@ -73,7 +75,7 @@ impl Planner {
         None
     }
 
-    /// Takes the next check that is due; it counts as running until [`finished`](Self::finished).
+    /// Returns the next check that is due. It counts as running until [`finish`](Self::finish) is called.
     pub fn pop(&mut self, now_ms: i64) -> Option<Due> {
         if self.next_at()? > now_ms {
             return None;
@@ -81,12 +83,13 @@ impl Planner {
         let Reverse((_, module, slot, _)) = self.heap.pop()?;
         let entry = self.entries.get_mut(&module)?;
         entry.running = true;
-        // A check that had to wait answers for the newest slot: older ones cannot be measured any more.
+        // A delayed check runs for the latest slot, because earlier slots can no longer be measured.
         let newest = schedule::current_slot(module, entry.interval_s, now_ms.div_euclid(1000));
         Some(Due { module, slot: if entry.forced { slot } else { slot.max(newest) }, forced: entry.forced })
     }
 
-    /// A check has run for its slot, or (`ran` false) nothing left the machine.
+    /// Marks a check as finished and schedules its next run. `ran` is false if the check was cancelled
+    /// without a result.
     pub fn finished(&mut self, due: Due, ran: bool, now_ms: i64) {
         let Some(entry) = self.entries.get_mut(&due.module) else { return };
         if !entry.running {
@@ -101,29 +104,31 @@ impl Planner {
         self.push(due.module, now_ms, earliest);
     }
 
-    /// It is under way: its silence says nothing.
+    /// Returns whether the check is running, in which case a missing result does not mean a lack of data.
     pub fn is_running(&self, module: ModuleId) -> bool {
         self.entries.get(&module).is_some_and(|entry| entry.running)
     }
 
-    /// Number of checks.
+    /// Returns the number of checks.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// No checks.
+    /// Returns whether there are no checks.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     fn push(&mut self, module: ModuleId, now_ms: i64, earliest_ms: i64) {
         let Some(entry) = self.entries.get_mut(&module) else { return };
-        // Unique over all entries: an item of a removed and re-added module is dead, too.
+        // Versions are unique across all entries, so the old item of a module that was removed and added
+        // again is stale too.
         self.versions = self.versions.wrapping_add(1);
         entry.version = self.versions;
         let (slot, at) = schedule::due(module, entry.interval_s, entry.last_slot, entry.forced, now_ms);
         self.heap.push(Reverse((at.max(earliest_ms), module, slot, entry.version)));
-        // Dead items leave when they come up; before they are most of the heap it is built anew.
+        // Stale items are normally dropped when they reach the top. Purge them early if they make up most of
+        // the heap.
         if self.heap.len() > 1024 && self.heap.len() > 2 * self.entries.len() {
             let entries = &self.entries;
             self.heap.retain(|Reverse((_, module, _, version))| {
