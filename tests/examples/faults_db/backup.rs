@@ -1,4 +1,5 @@
-//! A backup of a cluster that holds much data, under 16 writers: what they feel of it. Then a new cluster goes on from it.
+//! Measures how a backup of a large database affects the latency of 16 writers, then restores the backup into
+//! a new cluster.
 
 use crate::join::{BEFORE, at, fill, spread};
 use crate::world::World;
@@ -24,27 +25,28 @@ pub(crate) async fn run(program: &Path, mib: u64, folder: Option<PathBuf>) -> Re
     let begin = Instant::now();
     let made = block_in_place(|| world.json(&["backup", "now", "--to", &to]))?;
     let (took, during) = (begin.elapsed(), world.writers.answers(begin, Instant::now()));
-    ensure!(made["verified"] == true, "it is not verified: {made}");
+    ensure!(made["verified"] == true, "the backup was not verified: {made}");
     ensure!(!before.is_empty() && !during.is_empty(), "no row was acknowledged");
     println!("before: {}", spread(&before));
     println!("backup: {}", spread(&during));
     let (p95, was) = (at(&during, 95), at(&before, 95));
     println!(
-        "backup of {mib} MiB made and verified in {:.0} s; write p95 {:.1} x; longest pause {} ms",
+        "backup of {mib} MiB created and verified in {:.0} s; write p95 {:.1}x baseline; longest pause \
+         {} ms",
         took.as_secs_f64(),
         p95 / was,
         world.writers.longest_pause(begin).as_millis()
     );
     drop(world);
 
-    let id = made["id"].as_str().context("it has no id")?;
+    let id = made["id"].as_str().context("the backup has no ID")?;
     let new = World::up(program, 1, None)?;
     let begin = Instant::now();
     new.run(&["backup", "restore", id, "--from", &to, "--key", &key, "--yes"])?;
     println!(
-        "restored onto a new cluster in {:.0} s, compared with what was backed up",
+        "restored into a new cluster and verified against the backup in {:.0} s",
         begin.elapsed().as_secs_f64()
     );
-    ensure!(p95 <= 2.0 * was, "writers felt it: p95 {p95:.1} ms, before {was:.1} ms");
+    ensure!(p95 <= 2.0 * was, "write latency more than doubled during the backup: p95 {p95:.1} ms, baseline {was:.1} ms");
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! `make faults-db`: faults of a database that the nodes run, many times, under writers.
+//! `make faults-db`: repeatedly injects faults into the cluster's built-in database under write load.
 //!
-//! `faults_db [--only Kill,Host] [--often 20] [--rarely 5] [--program PATH]`; `faults_db --join 5120` measures the join
-//! of a third node with so much data, `faults_db --backup 5120` a backup of it.
+//! Usage: `faults_db [--only Kill,Host] [--often 20] [--rarely 5] [--program PATH]`. `faults_db --join 5120`
+//! instead measures a third node joining with 5120 MiB of data, and `faults_db --backup 5120` measures a
+//! backup of that size.
 
 mod backup;
 #[path = "../../tests/system/database/faults.rs"]
@@ -20,31 +21,34 @@ use world::World;
 
 #[derive(Parser, Debug)]
 #[command(
-    about = "Faults of the database that the nodes run, under 16 writers and checks; every row that was acknowledged must be there"
+    about = "Inject faults into the built-in database while 16 writers and network checks run, and verify that \
+     no acknowledged row is lost"
 )]
 struct Options {
-    /// Only these, by name
+    /// Run only the faults with these names
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Runs of kill, stop, host and agent
+    /// Number of runs of the Kill, Stop, Host and Agent faults
     #[arg(long, default_value_t = 20)]
     often: usize,
-    /// Runs of the others
+    /// Number of runs of each other fault
     #[arg(long, default_value_t = 5)]
     rarely: usize,
-    /// The program under test
+    /// Path of the binary under test
     #[arg(long, default_value = "target/release/elpis")]
     program: PathBuf,
-    /// Folder of the cluster, kept at the end; without: a scratch folder
+    /// Cluster directory, which is kept afterwards (default: a temporary directory)
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// No faults: how a third node joins, with so many MiB of data (three times as much disk is needed)
+    /// Instead of injecting faults, measure a third node joining with this many MiB of data (needs three
+    /// times as much disk space)
     #[arg(long, value_name = "MIB")]
     join: Option<u64>,
-    /// No faults: a backup of so many MiB of data, and a new cluster from it (four times as much disk is needed)
+    /// Instead of injecting faults, measure a backup of this many MiB of data and its restore into a new
+    /// cluster (needs four times as much disk space)
     #[arg(long, value_name = "MIB", conflicts_with = "join")]
     backup: Option<u64>,
-    /// Network checks beside the writers
+    /// Number of network checks to run alongside the writers
     #[arg(long, default_value_t = 300)]
     checks: u32,
 }
@@ -63,7 +67,7 @@ async fn main() -> Result<()> {
     world.write(3).await?;
     println!(
         "{:<14} {:>5} {:>28} {:>28}",
-        "fault", "runs", "written again p50/p95/max ms", "healed p50/p95/max ms"
+        "fault", "runs", "writable p50/p95/max ms", "recovered p50/p95/max ms"
     );
     let mut bad = 0;
     for fault in Fault::all() {
@@ -84,7 +88,7 @@ async fn main() -> Result<()> {
                 Err(error) => {
                     bad += 1;
                     println!("  {fault:?}: {error:#}");
-                    world.healed().await.context("the cluster does not heal; ending")?;
+                    world.healed().await.context("the cluster did not recover; aborting")?;
                 }
             }
         }
@@ -99,7 +103,7 @@ async fn main() -> Result<()> {
     world.judge().await?;
     let ledger = world.json(&["ledger", "check"])?;
     println!(
-        "acknowledged rows {}; recorded twice {} of {}; bad runs {bad}",
+        "acknowledged rows {}; recorded twice {} of {}; failed runs {bad}",
         world.writers.count(),
         ledger["recorded_twice"],
         ledger["recorded"]

@@ -1,5 +1,5 @@
-//! Alerts fire while the master, the worker, the data server or the database's primary is killed. Each firing is an agent of
-//! its own, so a mail relay and a web service that keep everything can be asked who was told of it, and how often.
+//! Fires alerts while the master, the worker, the data server or the primary database is killed. Each alert
+//! has its own agent, so a recording SMTP server and webhook receiver can count the notifications per alert.
 
 use crate::dev::Dev;
 use crate::recorder::{Manner, Recorder};
@@ -14,15 +14,16 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Firings a second while nothing is wrong, and for how long.
+/// Load of the fault-free latency test: alerts per second, and duration in seconds.
 const QUICK: (u32, u32) = (100, 20);
-/// Longest time until their agents are made.
+/// Maximum wait for the agents of the latency test to be created.
 const MAKE: Duration = Duration::from_secs(300);
 const MADE: &str = "SELECT COUNT(*) FROM tagent_status s JOIN tagent a ON a.id_agent=s.id_agent \
     WHERE a.name LIKE 'quick-%' AND s.status=0 AND s.utimestamp>0";
-/// Pause between two firings while somebody is killed.
+/// Interval between alerts during fault injection.
 const PAUSE: Duration = Duration::from_millis(100);
-/// All messages have to be there so long after the last fault: a minute is the longest pause after a failure.
+/// Maximum wait for all notifications after the last fault. The longest retry delay after a failure is one
+/// minute.
 const ARRIVED: Duration = Duration::from_secs(150);
 
 fn file(agent: &str, number: u32, value: u32) -> (String, String) {
@@ -47,19 +48,19 @@ impl World {
         let (to, hook) =
             (format!("smtp://127.0.0.1:{}", relay.port), format!("http://127.0.0.1:{}/told", web.port));
         dev.run(&["alert", "setup", "--mail", "kim@example.org", "--relay", &to, "--webhook", &hook])?;
-        // Each firing goes by itself and at once, so that each can be counted.
+        // Send each alert immediately and without grouping, so that notifications can be counted per alert.
         let alone = ["--gather", "0", "--values-in-a-row", "1", "--recovery", "no"];
         dev.run(&[&["alert", "rule", "set", "Critical"], &alone[..]].concat())?;
         let env = dev.env()?;
         let servers = (1..=3)
             .map(|node| {
-                Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("no Tentacle address")?.parse()?)
+                Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("`elpis dev env` reports no Tentacle address")?.parse()?)
             })
             .collect::<Result<_>>()?;
         Ok(World { dev, servers, relay, web })
     }
 
-    /// How often each agent was told of by a recorder, without those marked as repeats, and with them.
+    /// Counts the recorded notifications per agent, as (unmarked, marked as a possible repeat).
     fn told(kept: &[String], marked: &str) -> HashMap<String, (u32, u32)> {
         let mut told: HashMap<String, (u32, u32)> = HashMap::new();
         for text in kept {
@@ -72,7 +73,8 @@ impl World {
         told
     }
 
-    /// Waits until every agent was told of by both, or long enough.
+    /// Waits until both receivers have a notification for every agent, or until the timeout. Returns the
+    /// counts for email and webhook.
     async fn arrived(&self, agents: &[String]) -> [HashMap<String, (u32, u32)>; 2] {
         let begin = Instant::now();
         loop {
@@ -97,7 +99,7 @@ pub(crate) async fn run(program: &std::path::Path, kills: u32, report: &mut Repo
     faults(&world, kills, report).await
 }
 
-/// How long a message takes while nothing is wrong.
+/// Measures notification latency without faults.
 async fn quick(world: &World, report: &mut Report) -> Result<()> {
     let (rate, seconds) = QUICK;
     let agents: Vec<String> = (0..rate * seconds).map(|number| format!("quick-{number:06}")).collect();
@@ -106,11 +108,12 @@ async fn quick(world: &World, report: &mut Report) -> Result<()> {
         tokio::task::spawn_blocking(move || all(&servers, &names, number, value, pause)).await?
     };
     send(0, 1, Duration::ZERO).await?;
-    // They are there, and well: making them takes longer than telling of them.
+    // Wait until all agents exist and are healthy, because creating them takes longer than sending their
+    // notifications.
     let pool = world.dev.database().await?;
     let begin = Instant::now();
     while sqlx::query_scalar::<_, i64>(MADE).fetch_one(&pool).await? < i64::from(rate * seconds) {
-        ensure!(begin.elapsed() < MAKE, "{} agents were not made within {MAKE:?}", agents.len());
+        ensure!(begin.elapsed() < MAKE, "{} agents were not created within {MAKE:?}", agents.len());
         sleep(Duration::from_millis(200)).await;
     }
     let took = send(1, 95, Duration::from_secs(1) / rate).await?;
@@ -127,12 +130,13 @@ async fn quick(world: &World, report: &mut Report) -> Result<()> {
     let p95 = percentile(&took_s, 95.0);
     report.row(
         format!(
-            "{:.0} firings a second, two messages each: from the state's change to the receiver",
+            "{:.0} alerts per second, two notifications each: latency from state change to receiver",
             agents.len() as f64 / took.as_secs_f64()
         ),
         "p95 2 s",
         format!(
-            "p50 {:.2}, p95 {p95:.2}, max {:.2} s, of it p95 {:.2} s until it was taken in hand; {missing} of {} not told",
+            "p50 {:.2}, p95 {p95:.2}, max {:.2} s, including a queue time of p95 {:.2} s; {missing} of \
+             {} not notified",
             percentile(&took_s, 50.0),
             percentile(&took_s, 100.0),
             percentile(&waited_s, 95.0),
@@ -143,7 +147,8 @@ async fn quick(world: &World, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Sends a value of each agent, by several senders with this pause between two files in all.
+/// Sends one value for each agent from several threads, with `pause` between reports overall. Returns the
+/// elapsed time.
 fn all(
     servers: &[SocketAddr],
     names: &[String],
@@ -204,11 +209,12 @@ async fn faults(world: &World, kills: u32, report: &mut Report) -> Result<()> {
         let marked: u32 = agents.iter().map(|agent| of(agent).1).sum();
         let duplicates: u32 = agents.iter().map(|agent| (of(agent).0 + of(agent).1).saturating_sub(1)).sum();
         if let Some(first) = missing.first() {
-            println!("      the first that nobody was told of by {by}: {first}");
+            println!("      first alert without a notification by {by}: {first}");
         }
         report.row(
             format!(
-                "{kills} kills of master, worker, data server and primary while alerts fire: told by {by}"
+                "{kills} kills of master, worker, data server and primary while alerts fire: \
+                 notifications by {by}"
             ),
             "0 lost, 0 unmarked duplicates",
             format!(
@@ -222,7 +228,8 @@ async fn faults(world: &World, kills: u32, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Kills somebody on the way of an alert, and waits until all is well again.
+/// Kills one component on the alerting path and waits until the cluster has recovered. Returns a description
+/// of what was killed.
 async fn one(dev: &Dev, number: u32) -> Result<String> {
     let status = dev.status("").await?;
     match number % 4 {

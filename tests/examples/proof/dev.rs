@@ -1,4 +1,5 @@
-//! A development cluster in a scratch folder, driven by the program under test; it ends with the value.
+//! Development cluster in a temporary directory, controlled through the binary under test and stopped on
+//! drop.
 
 use anyhow::{Context, Result, bail, ensure};
 use elpis_node_api::{LinkError, Method};
@@ -11,23 +12,24 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// Pause between two looks.
+/// Interval between status polls.
 pub(crate) const LOOK: Duration = Duration::from_millis(50);
 const QUESTION: Duration = Duration::from_millis(500);
 const CONNECT: Duration = Duration::from_millis(500);
-/// Asked again for so long while an API says that it is not ready.
+/// How long to retry while the API reports that it is not ready.
 const READY: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) struct Dev {
     program: PathBuf,
     folder: tempfile::TempDir,
-    /// The nodes run the database.
+    /// Whether the nodes run the built-in database.
     managed: bool,
 }
 
 impl Dev {
-    /// Starts one of so many nodes, with a database that they run or with one beside them.
+    /// Starts a cluster of `nodes` nodes, with the built-in database if `managed` is set, or else with an
+    /// external one.
     pub(crate) fn up(program: &Path, nodes: u32, managed: bool) -> Result<Dev> {
         let folder = tempfile::Builder::new().prefix("elpis-proof").tempdir()?;
         let dev = Dev { program: program.to_owned(), folder, managed };
@@ -52,7 +54,7 @@ impl Dev {
         self.folder.path()
     }
 
-    /// Runs a command of the program; returns what it printed.
+    /// Runs an `elpis` command and returns its standard output.
     pub(crate) fn run(&self, arguments: &[&str]) -> Result<String> {
         let done = Command::new(&self.program)
             .args(arguments)
@@ -75,21 +77,21 @@ impl Dev {
         Ok(serde_json::from_str(&self.run(&[arguments, &["--json"]].concat())?)?)
     }
 
-    /// What `elpis dev env` says.
+    /// Returns the variables that `elpis dev env` prints.
     pub(crate) fn env(&self) -> Result<HashMap<String, String>> {
         let text = self.run(&["dev", "env"])?;
         let pairs = text.lines().filter_map(|line| line.split_once('='));
         Ok(pairs.map(|(name, value)| (name.to_owned(), value.trim_matches('\'').to_owned())).collect())
     }
 
-    /// Names of its nodes.
+    /// Returns the names of the cluster's nodes.
     pub(crate) fn nodes(&self) -> Result<Vec<String>> {
         let status = self.json(&["dev", "status"])?;
-        let nodes = status["nodes"].as_array().context("no nodes")?;
+        let nodes = status["nodes"].as_array().context("`elpis dev status` lists no nodes")?;
         Ok(nodes.iter().filter_map(|node| Some(node["name"].as_str()?.to_owned())).collect())
     }
 
-    /// Process ids, by node (`""`: supervisor and database).
+    /// Returns the command line and PID of every process whose command line contains the cluster's directory.
     pub(crate) fn processes(&self) -> Result<Vec<(String, i32)>> {
         let mut found = Vec::new();
         let folder = self.dir().to_string_lossy().into_owned();
@@ -105,7 +107,7 @@ impl Dev {
         Ok(found)
     }
 
-    /// The status as the first answering node tells it, `but` not asked.
+    /// Returns the cluster status from the first node that responds, skipping the node named `skip_node`.
     pub(crate) async fn status(&self, but: &str) -> Result<Value> {
         for node in self.nodes_by_folder()? {
             if node == but {
@@ -117,7 +119,7 @@ impl Dev {
                 return Ok(status);
             }
         }
-        bail!("no node answers")
+        bail!("no node responded to the status request")
     }
 
     fn nodes_by_folder(&self) -> Result<Vec<String>> {
@@ -132,7 +134,7 @@ impl Dev {
         Ok(names)
     }
 
-    /// Asks until the status is good; returns how long that took from `since`.
+    /// Polls the status until it satisfies `predicate`, and returns the time elapsed since `since`.
     pub(crate) async fn until(
         &self,
         what: &str,
@@ -151,10 +153,10 @@ impl Dev {
             }
             sleep(LOOK).await;
         }
-        bail!("not within {} s: {what}; last status: {last}; logs: {}", limit.as_secs(), self.dir().display())
+        bail!("timed out after {} s waiting until {what}; last status: {last}; logs: {}", limit.as_secs(), self.dir().display())
     }
 
-    /// Adds checks through the API of a node.
+    /// Adds checks through the API of node n1.
     pub(crate) async fn add_checks(&self, checks: &[Value]) -> Result<()> {
         let socket = self.dir().join("n1/run/api.sock");
         for part in checks.chunks(2_500) {
@@ -173,16 +175,16 @@ impl Dev {
         Ok(())
     }
 
-    /// Connections of our own to its database.
+    /// Opens a connection pool to the cluster's database.
     pub(crate) async fn database(&self) -> Result<MySqlPool> {
         let databases = self.databases()?;
-        databases.first().context("no database")?.connect().await
+        databases.first().context("the cluster has no database endpoint")?.connect().await
     }
 
-    /// Every way to its database: one, or the gate of each node.
+    /// Returns all database endpoints: the external database, or the database proxy of each node.
     pub(crate) fn databases(&self) -> Result<Vec<Way>> {
         let env = self.env()?;
-        let of = |name: &str| env.get(name).with_context(|| format!("`elpis dev env` has no {name}"));
+        let of = |name: &str| env.get(name).with_context(|| format!("`elpis dev env` does not set {name}"));
         let password = std::fs::read_to_string(of("ELPIS_DATABASE_PASSWORD_FILE")?)?;
         let options = MySqlConnectOptions::from_str(of("ELPIS_DATABASE_URL")?)?
             .username(of("ELPIS_DATABASE_USER")?)
@@ -195,7 +197,7 @@ impl Dev {
     }
 }
 
-/// A way to the database.
+/// Connection options for one database endpoint.
 #[derive(Clone, Debug)]
 pub(crate) struct Way(MySqlConnectOptions);
 
@@ -206,7 +208,7 @@ impl Way {
     }
 }
 
-/// The primary with two that acknowledge, when the nodes run the database.
+/// Returns whether the built-in database has a primary and two semi-synchronous replicas.
 pub(crate) fn database_well(status: &Value) -> bool {
     let database = &status["database"];
     database["mode"] == "sync"
@@ -217,23 +219,23 @@ pub(crate) fn database_well(status: &Value) -> bool {
 impl Drop for Dev {
     fn drop(&mut self) {
         if let Err(error) = self.run(&["dev", "down"]) {
-            eprintln!("the cluster in {} was not stopped: {error:#}", self.dir().display());
+            eprintln!("cannot stop the cluster in {}: {error:#}", self.dir().display());
         }
     }
 }
 
-/// Every shard is owned by a node with a live lease.
+/// Returns whether every shard is owned by a node with a valid lease.
 pub(crate) fn all_owned(status: &Value) -> bool {
     let shards = &status["shards"];
     !status["master"].is_null() && shards["total"].as_u64().is_some() && shards["owned"] == shards["total"]
 }
 
-/// A node's line in the status.
+/// Returns a node's entry in the cluster status.
 pub(crate) fn line<'a>(status: &'a Value, node: &str) -> Option<&'a Value> {
     status["nodes"].as_array()?.iter().find(|line| line["name"] == node)
 }
 
-/// Up, with a lease.
+/// Returns whether the node is up and holds a lease.
 pub(crate) fn is_up(status: &Value, node: &str) -> bool {
     line(status, node)
         .is_some_and(|line| line["state"] == "up" && line["lease_ms_left"].as_i64().is_some_and(|ms| ms > 0))

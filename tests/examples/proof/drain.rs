@@ -1,4 +1,5 @@
-//! Nodes drained while checks run: how late the moved checks run, and that none runs twice or not at all.
+//! Drains nodes while checks run. Measures how late the moved checks run, and verifies that no run is missed
+//! or duplicated.
 
 use crate::dev::{Dev, all_owned, line};
 use crate::kills::{Checks, INTERVAL_S};
@@ -27,9 +28,10 @@ pub(crate) async fn run(dev: &Dev, checks: &Checks, drains: u32, report: &mut Re
         let empty = |status: &serde_json::Value| {
             all_owned(status) && line(status, &node).is_some_and(|line| line["shards"] == 0)
         };
-        took.push(dev.until("the node is empty", "", begin, LIMIT, empty).await?.as_secs_f64());
+        took.push(dev.until("the node owns no shards", "", begin, LIMIT, empty).await?.as_secs_f64());
         sleep(settle).await;
-        // Of each moved module the first slot that another node stored: due in the gap, it would come late.
+        // For each moved module, take the first slot that another node stored. A slot that was due during the
+        // handover would be late.
         let mut first = std::collections::BTreeMap::new();
         for run in checks.tail.runs(seen)? {
             let was_here = before.get(&run.module).is_some_and(|before| *before.node == *node);
@@ -41,7 +43,7 @@ pub(crate) async fn run(dev: &Dev, checks: &Checks, drains: u32, report: &mut Re
         moved.extend(first.into_values());
         dev.run(&["node", "undrain", &node])?;
         let begin = Instant::now();
-        dev.until("shards come back", "", begin, LIMIT, |status| {
+        dev.until("the node has shards again", "", begin, LIMIT, |status| {
             all_owned(status)
                 && status["moves"] == 0
                 && line(status, &node).is_some_and(|line| line["shards"].as_u64() > Some(300))
@@ -54,13 +56,14 @@ pub(crate) async fn run(dev: &Dev, checks: &Checks, drains: u32, report: &mut Re
     let (missed, twice) = (&said["missed"], &said["recorded_twice"]);
     let p99 = percentile(&moved, 99.0);
     report.row(
-        format!("{drains} planned drains, each moved check: its first result by the new owner, stored after its due time"),
+        format!("{drains} planned drains, per moved check: delay from the due time to the new owner's first \
+         stored result"),
         "p99 0.5 s",
-        format!("{} (undisturbed p99 {:.2} s); a drain takes {}; {} s", spread(&moved), percentile(&calm, 99.0), spread(&took), begun.elapsed().as_secs()),
+        format!("{} (baseline p99 {:.2} s); drain time {}; {} s in total", spread(&moved), percentile(&calm, 99.0), spread(&took), begun.elapsed().as_secs()),
         p99 <= 0.5 && !moved.is_empty(),
     );
     report.row(
-        "the same: slots missed, recorded twice",
+        "same run: slots missed, slots recorded twice",
         "0, 0",
         format!("{missed}, {twice} of {}", said["due"]),
         *missed == 0 && *twice == 0,

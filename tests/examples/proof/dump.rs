@@ -1,11 +1,12 @@
-//! What agents' files left in the database, by natural key: without auto ids and columns of the server's clock.
+//! Dumps the rows that agent reports produced, by natural key. Auto-increment IDs and columns that depend on
+//! the server's clock are left out.
 
 use anyhow::{Context, Result};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlPool;
 use std::collections::BTreeMap;
 
-/// Table, and its rows as text in an order of their own.
+/// Table names, each with a query that returns its rows as text in a deterministic order.
 const QUERIES: &[(&str, &str)] = &[
     (
         "agents",
@@ -46,7 +47,7 @@ const QUERIES: &[(&str, &str)] = &[
     ),
     (
         "events",
-        // Which node makes an agent depends on who died.
+        // The node that creates an agent depends on which node was killed.
         "SELECT CONCAT_WS('|', a.name, m.name, e.event_type, e.severity, e.status, \
          REGEXP_REPLACE(e.event, 'created by n[0-9]+', 'created by a node'), e.data, e.module_status) \
          FROM tevent e JOIN tagent a ON a.id_agent = e.id_agent \
@@ -69,7 +70,7 @@ pub(crate) async fn dump(pool: &MySqlPool) -> Result<Dump> {
         let rows: Vec<(Vec<u8>,)> = sqlx::query_as(AssertSqlSafe(*query))
             .fetch_all(pool)
             .await
-            .with_context(|| format!("dump of {table}"))?;
+            .with_context(|| format!("cannot dump {table}"))?;
         dump.insert(
             table,
             rows.into_iter().map(|row| String::from_utf8_lossy(&row.0).into_owned()).collect(),
@@ -78,7 +79,7 @@ pub(crate) async fn dump(pool: &MySqlPool) -> Result<Dump> {
     Ok(dump)
 }
 
-/// Where two dumps differ: the first rows of each table that one has and the other has not.
+/// Compares two dumps. For each table that differs, lists the first rows that are in only one of them.
 pub(crate) fn differences(a: &Dump, b: &Dump) -> Vec<String> {
     let mut found = Vec::new();
     for (table, rows) in a {
@@ -93,7 +94,7 @@ pub(crate) fn differences(a: &Dump, b: &Dump) -> Vec<String> {
             .collect();
         let new: Vec<&String> = other.iter().filter(|row| !rows.contains(row)).take(3).collect();
         found.push(format!(
-            "{table}: {} rows against {}; missing {lost:?}; new {new:?}",
+            "{table}: expected {} rows, found {}; missing {lost:?}; unexpected {new:?}",
             rows.len(),
             other.len()
         ));

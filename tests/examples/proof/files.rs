@@ -1,5 +1,5 @@
-//! Files sent to all nodes while one of them is gone for good: none that was accepted may be missing, and what is stored
-//! must be what an undisturbed cluster stores.
+//! Sends reports to all nodes while one of them is permanently lost. No accepted report may be lost, and the
+//! stored rows must match those of a fault-free run.
 
 use crate::dev::{Dev, LOOK};
 use crate::dump::{Dump, differences, dump};
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const AGENTS: u32 = 500;
-/// Time to work off what was accepted.
+/// Maximum time to process all accepted reports.
 const WORK: Duration = Duration::from_secs(120);
 
 pub(crate) async fn run(
@@ -28,13 +28,14 @@ pub(crate) async fn run(
 ) -> Result<()> {
     let each = (files / AGENTS).max(1);
     let agents = files.div_ceil(each);
-    // In the past, the last one a minute ago: nothing becomes unknown meanwhile.
+    // Timestamps are in the past, with the last one a minute ago, so that no module becomes unknown during
+    // the run.
     let from = unix_ms() / 1000 / 60 * 60 - 60 * i64::from(each);
     let load = Load { agents, each, from };
     let begin = Instant::now();
-    let (undisturbed, sent, _) = round(program, load, None).await.context("the undisturbed round")?;
+    let (undisturbed, sent, _) = round(program, load, None).await.context("the baseline round failed")?;
     println!(
-        "undisturbed: {} files, {:?}, {:.1} s",
+        "baseline: {} reports, slowest {:?}, {:.1} s",
         sent.accepted,
         sent.longest,
         begin.elapsed().as_secs_f32()
@@ -48,10 +49,11 @@ pub(crate) async fn run(
         let begin = Instant::now();
         let (dump, sent, missing) = round(program, load, Some((node, after)))
             .await
-            .with_context(|| format!("round {number}: n{node} gone after {after} files"))?;
+            .with_context(|| format!("round {number}: n{node} lost after {after} reports"))?;
         let differ = differences(&undisturbed, &dump);
         println!(
-            "round {number}: n{node} gone after {after} files; {} accepted, {} tried again, slowest {:.1} s, {missing} missing, {} tables differ; {:.1} s",
+            "round {number}: n{node} lost after {after} reports; {} accepted, {} retries, slowest \
+             {:.1} s, {missing} missing, {} tables differ; {:.1} s",
             sent.accepted,
             sent.again,
             sent.longest.as_secs_f32(),
@@ -67,27 +69,29 @@ pub(crate) async fn run(
         accepted += u64::from(sent.accepted);
     }
     report.row(
-        format!("{} files to all nodes, one gone for good at a random moment, {rounds} rounds: accepted files lost", load.files()),
+        format!("{} reports to all nodes, one node permanently lost at a random time, {rounds} rounds: \
+         accepted reports lost", load.files()),
         "0",
-        format!("{lost} of {accepted} ({again} tries made again elsewhere)"),
+        format!("{lost} of {accepted} ({again} retries on another node)"),
         lost == 0,
     );
     report.row(
-        "the same: rounds whose rows differ from the undisturbed run",
+        "same run: rounds whose rows differ from the baseline",
         "0",
-        format!("{other} of {rounds}; {} s in all", begin.elapsed().as_secs()),
+        format!("{other} of {rounds}; {} s in total", begin.elapsed().as_secs()),
         other == 0,
     );
     Ok(())
 }
 
-/// One cluster, all files; returns its rows, what the senders saw, and how many accepted files are not recorded.
+/// Sends all reports to a new cluster. Returns the stored rows, the senders' statistics and the number of
+/// accepted reports that were not recorded.
 async fn round(program: &Path, load: Load, gone: Option<(u64, u32)>) -> Result<(Dump, Sent, usize)> {
     let dev = Dev::up(program, 3, false)?;
     let pool = dev.database().await?;
     let env = dev.env()?;
     let servers: Vec<SocketAddr> = (1..=3)
-        .map(|node| Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("no Tentacle address")?.parse()?))
+        .map(|node| Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("`elpis dev env` reports no Tentacle address")?.parse()?))
         .collect::<Result<_>>()?;
     let progress = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&progress);
@@ -99,18 +103,18 @@ async fn round(program: &Path, load: Load, gone: Option<(u64, u32)>) -> Result<(
         let name = format!("n{node}");
         dev.run(&["dev", "kill", &name])?;
         let folder = dev.dir().join(&name);
-        // For good: what it had on its disk is gone as well.
-        std::fs::remove_dir_all(folder.join("spool")).context("its spool")?;
+        // The loss is permanent, so the node's spool on disk is lost as well.
+        std::fs::remove_dir_all(folder.join("spool")).context("cannot remove the spool of the killed node")?;
     }
     let sent = sending.await??;
-    ensure!(sent.accepted == load.files(), "{} of {} accepted", sent.accepted, load.files());
+    ensure!(sent.accepted == load.files(), "only {} of {} reports were accepted", sent.accepted, load.files());
     let missing = worked_off(&pool, load.files()).await?;
     let rows = dump(&pool).await?;
     pool.close().await;
     Ok((rows, sent, missing))
 }
 
-/// Waits until every report is recorded; returns how many are not in the end.
+/// Waits until every report is recorded, and returns how many are still missing when the wait ends.
 pub(crate) async fn worked_off(pool: &MySqlPool, files: u32) -> Result<usize> {
     let begin = Instant::now();
     let (mut last, mut since) = (0, Instant::now());
@@ -118,8 +122,8 @@ pub(crate) async fn worked_off(pool: &MySqlPool, files: u32) -> Result<usize> {
         const RECORDED: &str = "SELECT COUNT(*) FROM treport_done WHERE LEFT(report_key, 8)<>'built-in'";
         let (count,): (i64,) = sqlx::query_as(RECORDED).fetch_one(pool).await?;
         if count >= i64::from(files) {
-            // A report too many would be one recorded under two keys.
-            ensure!(count == i64::from(files), "{count} reports are recorded, {files} were sent");
+            // A surplus would mean that a report was recorded under two keys.
+            ensure!(count == i64::from(files), "{count} reports were recorded, but only {files} were sent");
             return Ok(0);
         }
         if count != last {

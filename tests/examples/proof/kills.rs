@@ -1,5 +1,5 @@
-//! Nodes killed and hung while checks run: when every shard is owned again, when every orphaned module has its next
-//! result in the database, and what the ledger says in the end.
+//! Kills and pauses nodes while checks run. Measures the time until every shard has an owner again and until
+//! every orphaned module has stored its next result, then checks the run history.
 
 use crate::dev::{Dev, LOOK, all_owned, database_well, is_up, line};
 use crate::machine::Stalls;
@@ -12,32 +12,32 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// The old primary is a compared copy again.
+/// Maximum time for the old primary to become a verified replica again.
 pub(crate) const HEALED: Duration = Duration::from_secs(90);
-/// A hung node hangs for so long: beyond every lease.
+/// How long a node is paused, which is longer than any lease.
 const HANG: Duration = Duration::from_secs(4);
 pub(crate) const INTERVAL_S: u32 = 10;
 const EXTRA_INTERVAL_S: u32 = 5;
-/// Later first results are listed, so that their cause can be found.
+/// First results that are later than this many seconds are printed, to help find the cause.
 const LATE_S: f64 = 5.0;
-/// Without results of all checks for so long, something is wrong.
+/// Maximum wait for the first result of every check.
 const SETTLE: Duration = Duration::from_secs(90);
 
-/// The checks of a cluster, and the follower of their results.
+/// The checks of a cluster, and the tail that follows their results.
 #[derive(Debug)]
 pub(crate) struct Checks {
     pub(crate) tail: Tail,
-    /// Module -> interval in seconds.
+    /// Interval in seconds, by module ID.
     intervals: BTreeMap<u32, i64>,
     pub(crate) from: i64,
 }
 
 impl Checks {
-    /// TCP checks, each on an agent of its own; returns once each has a result.
+    /// Adds TCP checks, each on its own agent, and waits until each one has a result.
     pub(crate) async fn add(dev: &Dev, count: u32, extra: u32) -> Result<Checks> {
         let env = dev.env()?;
         let sink =
-            env.get("ELPIS_SINK").and_then(|sink| sink.rsplit_once(':')).context("no sink")?.1.to_owned();
+            env.get("ELPIS_SINK").and_then(|sink| sink.rsplit_once(':')).context("`elpis dev env` reports no sink address")?.1.to_owned();
         let check = |net: u32, number: u32, interval: u32| {
             json!({
                 "check": format!("tcp 127.{net}.{}.{}:{sink}", number / 250, 1 + number % 250),
@@ -55,7 +55,7 @@ impl Checks {
             WHERE id_module = 2";
         let intervals: BTreeMap<u32, i64> =
             sqlx::query_as(INTERVALS).fetch_all(&pool).await?.into_iter().collect();
-        ensure!(intervals.len() == checks.len(), "{} of {} checks were added", intervals.len(), checks.len());
+        ensure!(intervals.len() == checks.len(), "only {} of {} checks were added", intervals.len(), checks.len());
         let begin = Instant::now();
         while tail.last()?.len() < checks.len() {
             ensure!(
@@ -70,7 +70,7 @@ impl Checks {
         Ok(Checks { tail, intervals, from })
     }
 
-    /// Seconds between two runs of a module.
+    /// Returns a module's check interval in seconds.
     pub(crate) fn interval_s(&self, module: u32) -> i64 {
         self.intervals.get(&module).copied().unwrap_or(i64::from(INTERVAL_S))
     }
@@ -81,15 +81,16 @@ enum How {
     Master,
     Other,
     Hung,
-    /// The node of the database's primary.
+    /// Kills the node that runs the primary database.
     Primary,
 }
 
-/// What a round measured, in seconds.
+/// Measurements of one round, in seconds.
 #[derive(Debug)]
 struct Round {
     owned: f64,
-    /// For each orphaned module: first stored result minus the later of kill and due time.
+    /// For each orphaned module, the delay from the kill or its due time, whichever is later, to its first
+    /// stored result.
     first: Vec<f64>,
 }
 
@@ -116,7 +117,8 @@ pub(crate) async fn run(
             .await
             .with_context(|| format!("round {number}: {node} {how:?}"))?;
         println!(
-            "{number:4} {node} {how:?}{}: owned again {:.2} s, first results of {} orphans p95 {:.2} max {:.2} s, {} executions",
+            "{number:4} {node} {how:?}{}: shards reassigned in {:.2} s, first results of {} orphaned \
+             modules p95 {:.2} max {:.2} s, {} executions",
             if was_master { " (master)" } else { "" },
             round.owned,
             round.first.len(),
@@ -130,22 +132,22 @@ pub(crate) async fn run(
     let took = begin.elapsed().as_secs();
     let rounds = owned.len();
     let whom = match dev.managed() {
-        true => "of the node that holds the database's primary",
-        false => "(thirds: master, other, hung for 4 s)",
+        true => "of the node that runs the primary database",
+        false => "(one third each: master, other node, paused for 4 s)",
     };
     report.row(
-        format!("{rounds} kills {whom}: every shard owned again, seen from outside"),
+        format!("{rounds} kills {whom}: time until every shard has an owner, measured externally"),
         "p95 2.5 s, max 4 s",
         format!("{}, {took} s, {}", spread(&owned), stalls.text()),
         percentile(&owned, 95.0) <= 2.5 && percentile(&owned, 100.0) <= 4.0,
     );
-    // With the database gone as well, storing waits for its next primary.
+    // When the primary database is lost too, results cannot be stored until a new primary is promoted.
     let (bar, p95, max) = match dev.managed() {
         true => ("p95 4.5 s", 4.5, f64::MAX),
         false => ("p95 3.5 s, max 6 s", 3.5, 6.0),
     };
     report.row(
-        "the same, each orphaned module: first stored result minus max(kill, due)",
+        "same run, per orphaned module: first stored result minus max(kill, due)",
         bar,
         spread(&first),
         percentile(&first, 95.0) <= p95 && percentile(&first, 100.0) <= max,
@@ -159,7 +161,7 @@ pub(crate) async fn ledger(dev: &Dev, from: i64, executions: u64, report: &mut R
     let said = dev.json(&["ledger", "check", "--from", &from.to_string(), "--to", &to.to_string()])?;
     let of = |name: &str| said[name].as_u64().unwrap_or(u64::MAX);
     report.row(
-        "slots recorded twice, with those faults",
+        "slots recorded twice during these faults",
         &format!("0 of {executions} or more"),
         format!(
             "{} of {} recorded; {} due, {} missed, longest gap {} ms",
@@ -174,12 +176,13 @@ pub(crate) async fn ledger(dev: &Dev, from: i64, executions: u64, report: &mut R
     Ok(())
 }
 
-/// Whom to hit: a hung one is in turn the master and another.
+/// Chooses the node to kill or pause, and returns whether it is the master. Pauses alternate between the
+/// master and another node.
 async fn victim(dev: &Dev, how: How, number: u32) -> Result<(String, bool)> {
     let status = dev.status("").await?;
     let master = status["master"].as_str().context("the cluster has no master")?.to_owned();
     if how == How::Primary {
-        let primary = status["database"]["primary"].as_str().context("no primary")?.to_owned();
+        let primary = status["database"]["primary"].as_str().context("the database has no primary")?.to_owned();
         let leads = primary == master;
         return Ok((primary, leads));
     }
@@ -188,19 +191,20 @@ async fn victim(dev: &Dev, how: How, number: u32) -> Result<(String, bool)> {
     }
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
     let others = nodes.iter().filter(|node| node["name"] != master.as_str() && node["state"] == "up");
-    let busiest = others.max_by_key(|node| node["shards"].as_u64()).context("no other node")?;
+    let busiest = others.max_by_key(|node| node["shards"].as_u64()).context("no node other than the master is up")?;
     Ok((busiest["name"].as_str().unwrap_or_default().to_owned(), false))
 }
 
 async fn round(dev: &Dev, checks: &Checks, node: &str, how: How) -> Result<Round> {
-    // What it stored last, is its own now; what it stored while dying, it stored.
+    // The modules whose latest result this node stored are the ones that it owns. Results that it stores
+    // while dying still count as its own.
     let before = checks.tail.last()?;
     let seen = checks.tail.len();
     let (kill, kill_ms) = (Instant::now(), unix_ms());
     dev.run(&["dev", if how == How::Hung { "pause" } else { "kill" }, node])?;
     let gone =
         |status: &Value| line(status, node).is_some_and(|line| line["state"] == "down") && all_owned(status);
-    let owned = dev.until("every shard owned", node, kill, LIMIT, gone).await?.as_secs_f64();
+    let owned = dev.until("every shard has an owner", node, kill, LIMIT, gone).await?.as_secs_f64();
     if how == How::Hung {
         sleep(HANG.saturating_sub(kill.elapsed())).await;
         dev.run(&["dev", "resume", node])?;
@@ -210,14 +214,14 @@ async fn round(dev: &Dev, checks: &Checks, node: &str, how: How) -> Result<Round
     let orphans: BTreeMap<u32, Run> = before.into_iter().filter(|(_, run)| &*run.node == node).collect();
     let first = first_results(checks, &orphans, node, seen, kill, kill_ms).await?;
     let managed = dev.managed();
-    dev.until("the node is back", "", Instant::now(), if managed { HEALED } else { LIMIT }, |status| {
+    dev.until("the node has rejoined", "", Instant::now(), if managed { HEALED } else { LIMIT }, |status| {
         all_owned(status) && is_up(status, node) && (!managed || database_well(status))
     })
     .await?;
     Ok(Round { owned, first })
 }
 
-/// Waits until each orphan has a result of a new owner, and says how late it was.
+/// Waits until each orphaned module has a result from a new owner, and returns the delays in seconds.
 async fn first_results(
     checks: &Checks,
     orphans: &BTreeMap<u32, Run>,
@@ -234,7 +238,7 @@ async fn first_results(
             let (Some(slot), Some(before)) = (base.get_mut(&run.module), orphans.get(&run.module)) else {
                 continue;
             };
-            // Back in a new session, the node may be the new owner as well.
+            // After rejoining with a new session, the same node may be the new owner.
             if &*run.node != dead || run.session > before.session {
                 first.entry(run.module).or_insert(run);
             } else if !first.contains_key(&run.module) {
@@ -249,7 +253,8 @@ async fn first_results(
                 if late > LATE_S {
                     let after_kill = |ms: i64| (ms - kill_ms) as f64 / 1000.0;
                     println!(
-                        "     late: module {} of {interval_s} s on {}: due {:.2} s after the kill, slot {:.2}, stored {:.2}",
+                        "     late: module {} (interval {interval_s} s) on {}: due {:.2} s after the \
+                         kill, slot {:.2}, stored {:.2}",
                         run.module,
                         run.node,
                         after_kill(due_ms),

@@ -1,11 +1,11 @@
-//! Stalls of the machine while it is measured: a thread that wants to wake every 10 ms.
+//! Detects stalls of the test machine during a measurement, using a thread that tries to wake up every 10 ms.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 const WAKE: Duration = Duration::from_millis(10);
-/// Later than this is a stall.
+/// Wake-up delay above which a stall is counted.
 const STALL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -33,10 +33,10 @@ impl Stalls {
         stalls
     }
 
-    /// "3 stalls over 100 ms, longest 140 ms".
+    /// Returns a summary such as "3 machine stalls over 100 ms, longest 140 ms".
     pub(crate) fn text(&self) -> String {
         format!(
-            "{} stalls of the machine over {} ms, longest {} ms",
+            "{} machine stalls over {} ms, longest {} ms",
             self.count.load(Ordering::Relaxed),
             STALL.as_millis(),
             self.longest_ms.load(Ordering::Relaxed)

@@ -1,7 +1,8 @@
-//! `make proof`: the bars of a failover, measured from outside on a development cluster of real processes.
+//! `make proof`: measures failover against its targets from the outside, on a development cluster of real
+//! processes.
 //!
-//! It believes nothing that the cluster says about itself but who owns what: results are seen in the database by a
-//! reader of its own, files are sent by a client of its own, and both are compared with what must be there.
+//! The only self-reported cluster state that it trusts is ownership. It reads results from the database with
+//! its own reader, sends reports with its own client, and compares both with the expected data.
 
 mod alerts;
 mod dev;
@@ -11,7 +12,7 @@ mod files;
 mod kills;
 mod machine;
 mod past;
-#[allow(dead_code, clippy::unwrap_used)] // as tests use it
+#[allow(dead_code, clippy::unwrap_used)] // shared with the system tests
 #[path = "../../tests/system/support/recorder.rs"]
 mod recorder;
 mod report;
@@ -32,21 +33,21 @@ use std::time::Instant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Nodes killed and hung while checks run
+    /// Kill and pause nodes while checks run
     Kills,
-    /// A node drained
+    /// Drain nodes while checks run
     Drain,
-    /// The whole machine stands still for 300 ms
+    /// Stall all processes for 300 ms
     Stalls,
-    /// A node added
+    /// Add a third node
     Third,
-    /// Files sent while a node dies for good
+    /// Send reports while a node is permanently lost
     Files,
-    /// The nodes of an older program updated one by one
+    /// Perform a rolling update from an older version
     Update,
-    /// Alerts that fire while whoever is on their way is killed
+    /// Fire alerts while components on the alerting path are killed
     Alerts,
-    /// Old samples that move to a history database of the nodes
+    /// Archive old samples to the built-in history database
     Past,
 }
 
@@ -61,58 +62,61 @@ const ALL: [Part; 8] = [
     Part::Past,
 ];
 
-/// Measures failover, moves, stalls and files on a cluster of this machine; exit code 1 when a bar is missed.
+/// Measures failover, shard moves, stalls and report delivery on a local cluster. Exits with code 1 if a
+/// target is missed.
 #[derive(Debug, Parser)]
 struct Options {
-    /// Only these parts
+    /// Run only these parts
     #[arg(long, value_enum)]
     part: Vec<Part>,
-    /// The program under test
+    /// Path of the binary under test
     #[arg(long, default_value = "target/release/elpis")]
     program: PathBuf,
-    /// Update: the older program, as `scripts/built-at REV` builds it; without it this part is left out
+    /// Part `update`: path of the older binary, as built by `scripts/built-at REV`. The part is skipped
+    /// without it
     #[arg(long)]
     from: Option<PathBuf>,
-    /// Kills: a third the master, a third another node, a third hung
+    /// Number of kills. One third each kill the master, kill another node and pause a node
     #[arg(long, default_value_t = 100)]
     kills: u32,
-    /// Checks at 10 s
+    /// Number of checks with a 10 s interval
     #[arg(long, default_value_t = 3_000)]
     checks: u32,
-    /// Further checks at 5 s, for the number of executions
+    /// Number of additional checks with a 5 s interval, to raise the execution count
     #[arg(long, default_value_t = 2_500)]
     extra: u32,
-    /// Rounds go on until so many executions are recorded
+    /// Keep running kill rounds until this many executions are recorded
     #[arg(long, default_value_t = 1_000_000)]
     executions: u64,
-    /// Drains
+    /// Number of drains
     #[arg(long, default_value_t = 10)]
     drains: u32,
-    /// Stalls
+    /// Number of stalls
     #[arg(long, default_value_t = 100)]
     stalls: u32,
-    /// Rounds with files, each on a cluster of its own
+    /// Part `files`: number of rounds, each on a new cluster
     #[arg(long, default_value_t = 30)]
     rounds: u32,
-    /// Alerts: master, worker, data server and the database's primary in turn
+    /// Part `alerts`: number of kills, rotating through the master, primary database, worker and data server
     #[arg(long, default_value_t = 200)]
     alert_kills: u32,
-    /// Past: samples that there are
+    /// Part `past`: number of samples to generate
     #[arg(long, default_value_t = 20_000_000)]
     samples: u64,
-    /// Past: kills while others move, 10,000 for each
+    /// Part `past`: number of kills during a second archiving run, which has 10,000 samples per kill
     #[arg(long, default_value_t = 50)]
     move_kills: u32,
-    /// Files of a round
+    /// Part `files`: number of reports per round
     #[arg(long, default_value_t = 20_000)]
     files: u32,
-    /// The nodes run the database (kills: its primary's node each time; kills, drain and stalls only)
+    /// Use the built-in database, and always kill the node of its primary (parts `kills`, `drain` and
+    /// `stalls` only)
     #[arg(long)]
     managed: bool,
-    /// Seed of the random moments
+    /// Seed for the random fault times
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Also write the figures as JSON here
+    /// Also write the results to this file as JSON
     #[arg(long)]
     json: Option<PathBuf>,
 }
@@ -120,7 +124,7 @@ struct Options {
 fn main() -> Result<ExitCode> {
     let options = Options::parse();
     let program = std::fs::canonicalize(&options.program)
-        .with_context(|| format!("{} is not built; `make build` makes it", options.program.display()))?;
+        .with_context(|| format!("cannot find {}; run `make build` first", options.program.display()))?;
     let runtime = tokio::runtime::Runtime::new()?;
     let mut report = Report::default();
     let begin = Instant::now();
@@ -134,11 +138,11 @@ async fn run(options: &Options, program: &Path, report: &mut Report) -> Result<(
     let older = options.from.as_deref().filter(|_| wanted(Part::Update));
     ensure!(
         older.is_some() || !options.part.contains(&Part::Update),
-        "--part update needs the older program: --from \"$(scripts/built-at REV)\""
+        "--part update requires the older binary: --from \"$(scripts/built-at REV)\""
     );
     let alone = !(wanted(Part::Third) || wanted(Part::Files));
-    ensure!(alone || !options.managed, "--managed goes with --part kills, drain and stalls only");
-    // These share one cluster: its checks are there already.
+    ensure!(alone || !options.managed, "--managed can only be used with --part kills, drain and stalls");
+    // These parts share one cluster, so its checks are added only once.
     if wanted(Part::Kills) || wanted(Part::Drain) || wanted(Part::Stalls) {
         let dev = Dev::up(program, 3, options.managed)?;
         let checks = kills::Checks::add(&dev, options.checks, options.extra).await?;

@@ -1,5 +1,6 @@
-//! Old samples move to a history database of the nodes: afterwards each is there, once, and graphs are what they were. First
-//! many samples undisturbed, then fewer of them while nodes and servers are killed.
+//! Archives old samples to the built-in history database, then verifies that each sample exists exactly once
+//! and that graphs are unchanged. The first run archives many samples without faults. The second archives
+//! fewer while nodes and services are killed.
 
 use crate::dev::Dev;
 use crate::report::{Report, percentile};
@@ -15,30 +16,31 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use tokio::time::{sleep, sleep_until};
 
 const MODULES: u64 = 200;
-/// Samples of a module lie in these days, those that move in all but the last 30.
+/// Number of days that each module's samples span. All but the last 30 days are archived.
 const DAYS: u64 = 347;
 const DAY_S: i64 = 86_400;
 const LOOK: Duration = Duration::from_millis(500);
-/// Rows a second that move while somebody is killed.
+/// Options that throttle archiving to 1,000 rows per second during fault injection.
 const SLOW: [&str; 4] = ["--step", "1000", "--delay", "1"];
 const QUICK: [&str; 4] = ["--step", "20000", "--delay", "0"];
-/// Readers may go by the settings of before for so long. By itself nothing leaves the main database within an hour.
+/// How long readers may keep using the previous history settings. In normal operation, nothing is deleted
+/// from the main database within the first hour.
 const KNOWN: Duration = Duration::from_secs(10);
-/// Samples for each kill: they move slowly, and there are some left when the last one comes.
+/// Number of samples per kill, chosen so that throttled archiving is still running at the last kill.
 const FOR_A_KILL: u64 = 10_000;
-/// The next kill comes when rows have moved since the last one.
+/// Maximum wait for archiving to make progress after a kill. The next kill happens only after that.
 const GOES_ON: Duration = Duration::from_secs(150);
-/// Graphs are asked for so often, each of another module.
+/// Number of graphs to request, each for a different module.
 const GRAPHS: usize = 40;
 
-/// How many samples there are, and the sum of their checksums.
+/// Number of samples, and the sum of their checksums.
 type Sum = (i64, u64);
 
 struct World {
     dev: Dev,
     sql: MySqlPool,
     modules: Vec<u32>,
-    /// Unix seconds of the last sample.
+    /// Timestamp of the last sample, in Unix seconds.
     end: i64,
 }
 
@@ -67,9 +69,9 @@ async fn quiet(program: &Path, samples: u64, report: &mut Report) -> Result<()> 
         world.ends(step, before.0, begin, limit).await?;
         took.push(begin.elapsed().as_secs_f64());
     }
-    let moved = world.judge("undisturbed", before, report).await?;
+    let moved = world.judge("without faults", before, report).await?;
     println!(
-        "      copied in {:.0} s, {:.0} a second; deleted in {:.0} s, {:.0} a second",
+        "      copied in {:.0} s ({:.0} per second); deleted in {:.0} s ({:.0} per second)",
         took[0],
         moved as f64 / took[0],
         took[1],
@@ -79,19 +81,19 @@ async fn quiet(program: &Path, samples: u64, report: &mut Report) -> Result<()> 
     let (_, year) = world.graphs(365).await?;
     let differing = was.iter().zip(&is).filter(|(was, is)| was != is).count();
     if let Some((was, is)) = was.iter().zip(&is).find(|(was, is)| was != is) {
-        println!("      was {was}\n      is {is}");
+        println!("      before: {was}\n      after:  {is}");
     }
     for (what, bar_ms, took) in [("90 days", 150.0, quarter), ("a year", 300.0, year)] {
         let p95 = percentile(&took, 95.0);
         report.row(
-            format!("graph of {what} from both databases, which hold {} samples", before.0),
+            format!("graph of {what} across both databases, with {} samples in total", before.0),
             &format!("p95 {bar_ms} ms"),
             format!("p50 {:.0}, p95 {p95:.0} ms", percentile(&took, 50.0)),
             p95 <= bar_ms,
         );
     }
     report.row(
-        "graphs of 90 days that are not what they were before the move",
+        "90-day graphs that changed after archiving",
         "0",
         format!("{differing} of {}", was.len()),
         differing == 0,
@@ -105,20 +107,20 @@ async fn disturbed(program: &Path, kills: u32, report: &mut Report) -> Result<()
     world.dev.run(&[&["history", "set", "--here", "--days", "30"], &SLOW[..]].concat())?;
     let begin = Instant::now();
     let copies = |status: &Value| status["history"]["mode"] == "sync";
-    world.dev.until("the history database has a copy", "", begin, Duration::from_secs(120), copies).await?;
+    world.dev.until("the history database has a replica", "", begin, Duration::from_secs(120), copies).await?;
     let mut last = (0, 0);
     for (step, kills) in [(Step::Copied, 0..kills / 2), (Step::Deleted, kills / 2..kills)] {
         world.begin(step).await?;
         for number in kills.clone() {
             last = world.moves_on(last).await?;
             if number + 1 == kills.end {
-                // The run that follows the last kill reads it.
+                // The run that follows the last kill picks up these faster settings.
                 world.dev.run(&[&["history", "set"], &QUICK[..]].concat())?;
             }
             let what = world.strike(number).await?;
-            // By itself it would go on after a minute.
+            // Start the job now, because it would otherwise resume only after a minute.
             world.dev.run(&["job", "run", "history"])?;
-            println!("{number:4} {what}, {last:?} moved, {:.0} s", begin.elapsed().as_secs_f32());
+            println!("{number:4} {what}, {last:?} copied and deleted, {:.0} s", begin.elapsed().as_secs_f32());
         }
         world.ends(step, before.0, Instant::now(), Duration::from_secs(600)).await?;
         world.dev.run(&[&["history", "set"], &SLOW[..]].concat())?;
@@ -136,9 +138,9 @@ enum Step {
 impl World {
     async fn new(program: &Path, nodes: u32, samples: u64) -> Result<World> {
         let dev = Dev::up(program, nodes, true)?;
-        // They stay as they are until they move.
+        // Disable retention and downsampling, so that the samples stay unchanged until they are archived.
         dev.run(&["database", "keep", "--samples", "0", "--compact-after", "0"])?;
-        let server = dev.env()?.get("ELPIS_TENTACLE_1").context("no Tentacle address")?.parse()?;
+        let server = dev.env()?.get("ELPIS_TENTACLE_1").context("`elpis dev env` reports no Tentacle address")?.parse()?;
         let module = |number| {
             format!("<module><name>m{number:03}</name><type>generic_data</type><data>1</data></module>")
         };
@@ -156,7 +158,7 @@ impl World {
             }
             ensure!(
                 begin.elapsed() < Duration::from_secs(60),
-                "{} of {MODULES} modules were made",
+                "only {} of {MODULES} modules were created",
                 found.len()
             );
             sleep(LOOK).await;
@@ -167,7 +169,7 @@ impl World {
         Ok(world)
     }
 
-    /// So many samples of each module.
+    /// Inserts `per_module` samples for each module.
     async fn fill(&self, each: u64) -> Result<()> {
         let begin = Instant::now();
         let (end, step_s) = (self.end, DAYS * 86_400 / each);
@@ -195,18 +197,20 @@ impl World {
         Ok(sqlx::query_as(AssertSqlSafe(self.sums("tagent_data"))).fetch_one(&self.sql).await?)
     }
 
-    /// The same of the history database, asked at its server.
+    /// Returns the count and checksum of the samples in the history database, queried directly on its
+    /// primary.
     async fn sum_there(&self) -> Result<Sum> {
         let status = self.dev.status("").await?;
-        let primary = status["history"]["primary"].as_str().context("there is no history database")?;
+        let primary = status["history"]["primary"].as_str().context("the history database has no primary")?;
         let socket = self.dev.dir().join(primary).join("database/history/gate/s");
-        let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?.context("this user has no name")?;
+        let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?.context("the current user has no name")?;
         let options = MySqlConnectOptions::new().socket(socket).username(&user.name);
         let mut server = options.connect().await?;
         Ok(sqlx::query_as(AssertSqlSafe(self.sums("history.tagent_data"))).fetch_one(&mut server).await?)
     }
 
-    /// A pass begins, as by itself; the second one when the first was a day ago.
+    /// Starts an archiving pass. For the second pass, backdates the first one by more than a day so that it
+    /// is due.
     async fn begin(&self, step: Step) -> Result<()> {
         if step == Step::Deleted {
             let day = "UPDATE tjob_memory SET value=JSON_SET(value, '$.numbers.ended', JSON_VALUE(value, '$.numbers.ended') - 90000) \
@@ -216,8 +220,9 @@ impl World {
         self.dev.run(&["job", "run", "history"]).map(drop)
     }
 
-    /// Waits until the pass is over, and after the second one until no sample is in both databases: what became old meanwhile
-    /// needs further passes, and so does what a killed worker had begun with.
+    /// Waits until the pass has finished and, after the second pass, until no sample is in both databases.
+    /// Samples that became old in the meantime need further passes, as does work that a killed worker had
+    /// started.
     async fn ends(&self, step: Step, all: i64, since: Instant, limit: Duration) -> Result<()> {
         loop {
             let said = self.dev.json(&["history", "status"])?;
@@ -228,16 +233,17 @@ impl World {
                 }
                 self.begin(step).await?;
             }
-            ensure!(since.elapsed() < limit, "not within {} s: {step:?}; {said}", limit.as_secs());
+            ensure!(since.elapsed() < limit, "the pass {step:?} did not finish within {} s; status: {said}", limit.as_secs());
             sleep(LOOK).await;
         }
     }
 
-    /// Waits until more has moved; gives how much was copied and deleted.
+    /// Waits until archiving has made progress since `last`, and returns the numbers of copied and deleted
+    /// samples.
     async fn moves_on(&self, last: (u64, u64)) -> Result<(u64, u64)> {
         let begin = Instant::now();
         loop {
-            // A node that has just come back may refuse once.
+            // A node that has just restarted may reject one request.
             let said = self.dev.json(&["history", "status"]);
             let of = |said: &Value, name: &str| said[name].as_u64().unwrap_or(0);
             if let Ok(said) = &said {
@@ -246,7 +252,7 @@ impl World {
                     return Ok(now);
                 }
             }
-            ensure!(begin.elapsed() < GOES_ON, "nothing moves after {last:?}: {said:?}");
+            ensure!(begin.elapsed() < GOES_ON, "archiving made no progress after {last:?}: {said:?}");
             sleep(LOOK).await;
         }
     }
@@ -261,20 +267,22 @@ impl World {
         }
     }
 
-    /// Whether every sample is in one of the databases, as it was; gives how many have moved.
+    /// Reports whether every sample is unchanged and in exactly one database, and returns the number of
+    /// archived samples.
     async fn judge(&self, how: &str, before: Sum, report: &mut Report) -> Result<i64> {
         let (here, there) = (self.sum().await?, self.sum_there().await?);
         let (lost, is_same) = (before.0 - here.0 - there.0, before.1 == here.1 + there.1);
         report.row(
-            format!("{} of {} samples moved, {how}: lost or doubled", there.0, before.0),
+            format!("{} of {} samples archived, {how}: lost or duplicated", there.0, before.0),
             "0, same checksum",
-            format!("{lost}; the checksum {}", if is_same { "is the same" } else { "differs" }),
+            format!("{lost}; checksum {}", if is_same { "matches" } else { "differs" }),
             lost == 0 && is_same && there.0 > 0,
         );
         Ok(there.0)
     }
 
-    /// Graphs of so many days, of some modules: their points, and the seconds that each took.
+    /// Requests graphs of the last `days` days for several modules. Returns their points and the latency of
+    /// each request in milliseconds.
     async fn graphs(&self, days: i64) -> Result<(Vec<Value>, Vec<f64>)> {
         let socket = self.dev.dir().join("n1/run/api.sock");
         let (mut points, mut took) = (Vec::new(), Vec::new());
@@ -284,7 +292,7 @@ impl World {
             let begin = Instant::now();
             let mut said = elpis_node_api::request::<Value>(&socket, Method::GET, &path, None::<&()>).await?;
             took.push(begin.elapsed().as_secs_f64() * 1e3);
-            ensure!(said["history_away"] == false, "{path}: the history database is away");
+            ensure!(said["history_away"] == false, "{path}: the history database is unavailable");
             points.push(said["points"].take());
         }
         Ok((points, took))

@@ -1,4 +1,4 @@
-//! Figures against their bars.
+//! Report that compares measured results with their targets.
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -10,20 +10,21 @@ use std::time::Duration;
 pub(crate) struct Report {
     rows: Vec<(String, String, String, bool)>,
     took: Duration,
-    /// What is compared with another program's: more is better.
-    #[allow(dead_code)] // `make bench` alone compares
+    /// Rates to compare with those of another build. Higher is better.
+    #[allow(dead_code)] // only `make bench` compares rates
     pub(crate) rates: Vec<(&'static str, f64)>,
 }
 
 impl Report {
-    /// A line of the table, printed at once.
+    /// Adds a row to the table and prints it immediately.
     pub(crate) fn row(&mut self, what: impl Into<String>, bar: &str, result: impl Into<String>, good: bool) {
         let (what, result) = (what.into(), result.into());
-        println!("{} {what}: {result} (bar {bar})", if good { "GOOD  " } else { "MISSED" });
+        println!("{} {what}: {result} (target {bar})", if good { "GOOD  " } else { "MISSED" });
         self.rows.push((what, bar.to_owned(), result, good));
     }
 
-    /// Prints the table, writes the JSON where it is wanted; the exit code says whether every bar was met.
+    /// Prints the table and writes it as JSON if a path is given. The returned exit code indicates whether
+    /// every target was met.
     pub(crate) fn close(mut self, took: Duration, json: Option<&Path>) -> Result<ExitCode> {
         self.finish(took);
         if let Some(path) = json {
@@ -35,7 +36,7 @@ impl Report {
 
     fn finish(&mut self, took: Duration) {
         self.took = took;
-        println!("\n| what | bar | result | |\n|---|---|---|---|");
+        println!("\n| measurement | target | result | |\n|---|---|---|---|");
         for (what, bar, result, good) in &self.rows {
             println!("| {what} | {bar} | {result} | {} |", if *good { "good" } else { "MISSED" });
         }
@@ -56,7 +57,7 @@ impl Report {
     }
 }
 
-/// Nearest-rank percentile of seconds; 0 without any.
+/// Returns the nearest-rank percentile of `values`, or 0 if there are none.
 pub(crate) fn percentile(values: &[f64], of_100: f64) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -64,10 +65,10 @@ pub(crate) fn percentile(values: &[f64], of_100: f64) -> f64 {
     sorted.get(rank.clamp(1, sorted.len().max(1)) - 1).copied().unwrap_or(0.0)
 }
 
-/// "p50 1.20, p95 1.70, max 1.80 s of 100".
+/// Formats a distribution of seconds, for example "p50 1.20, p95 1.70, p99 1.75, max 1.80 s (n=100)".
 pub(crate) fn spread(values: &[f64]) -> String {
     format!(
-        "p50 {:.2}, p95 {:.2}, p99 {:.2}, max {:.2} s of {}",
+        "p50 {:.2}, p95 {:.2}, p99 {:.2}, max {:.2} s (n={})",
         percentile(values, 50.0),
         percentile(values, 95.0),
         percentile(values, 99.0),

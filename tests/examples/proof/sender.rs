@@ -1,5 +1,5 @@
-//! Agents that send files as stock ones do: one connection a file, one file after another, to the next server when one
-//! does not take it. Nothing of the product is used here.
+//! Simulated agents that send reports like stock agents: one connection per report, one report at a time, and
+//! failing over to the next server on an error. This module uses no product code.
 
 use anyhow::{Result, bail};
 use std::io::{BufRead, BufReader, Write};
@@ -8,18 +8,18 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 const WAIT: Duration = Duration::from_secs(10);
-/// One file is tried for so long.
+/// How long to keep retrying one report.
 const LIMIT: Duration = Duration::from_secs(60);
 const SENDERS: u32 = 16;
 /// Seconds between two reports of an agent.
 const STEP_S: i64 = 60;
 
-/// What is sent: the same for the same numbers.
+/// A deterministic workload: the same parameters always produce the same reports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) agents: u32,
     pub(crate) each: u32,
-    /// Unix seconds of the first report.
+    /// Timestamp of the first report, in Unix seconds.
     pub(crate) from: i64,
 }
 
@@ -28,7 +28,7 @@ impl Load {
         self.agents * self.each
     }
 
-    /// When the next report after these is due.
+    /// Returns the time at which the first report after this workload is due.
     pub(crate) fn end(&self) -> i64 {
         self.from + i64::from(self.each) * STEP_S
     }
@@ -36,7 +36,8 @@ impl Load {
     fn file(&self, agent: u32, number: u32) -> (String, String) {
         let when = self.from + i64::from(number) * STEP_S;
         let stamp = civil(when);
-        // Scattered, so that thresholds are crossed now and then and every value differs from the one before.
+        // Scatter the values, so that thresholds are crossed occasionally and every value differs from the
+        // previous one.
         let value = (u64::from(agent) * 7_919 + u64::from(number) * 104_729) % 1_000;
         let name = format!("proof-{agent:04}");
         let content = format!(
@@ -50,12 +51,12 @@ impl Load {
             u64::from(number) * 1_000 + value,
             value % 5,
         );
-        // A name that still waits is refused.
+        // File names must be unique, because the server rejects a name that is still in its spool.
         (format!("{name}.{when}.data"), content)
     }
 }
 
-/// `2026/11/25 08:00:00` (UTC; the clusters of the proof run with TZ=UTC).
+/// Formats a Unix time as `2026/11/25 08:00:00` in UTC. The proof clusters run with `TZ=UTC`.
 fn civil(unix: i64) -> String {
     let (days, second) = (unix.div_euclid(86_400), unix.rem_euclid(86_400));
     // Howard Hinnant's days-to-civil.
@@ -70,11 +71,11 @@ fn civil(unix: i64) -> String {
     format!("{year:04}/{month:02}/{day:02} {:02}:{:02}:{:02}", second / 3_600, second / 60 % 60, second % 60)
 }
 
-/// What came of it.
+/// Statistics about sent reports.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sent {
     pub(crate) accepted: u32,
-    /// Tries that failed and were made again, elsewhere.
+    /// Number of failed attempts that were retried on another server.
     pub(crate) again: u32,
     pub(crate) longest: Duration,
 }
@@ -87,7 +88,8 @@ impl Sent {
     }
 }
 
-/// Sends all; each agent begins at another server. `progress` counts accepted files.
+/// Sends the whole workload, with the agents spread across the servers. `progress` counts the accepted
+/// reports.
 pub(crate) fn send_all(load: Load, servers: &[SocketAddr], progress: &AtomicU32) -> Result<Sent> {
     let work = |sender: u32| -> Result<Sent> {
         let mut sent = Sent::default();
@@ -111,7 +113,7 @@ pub(crate) fn send_all(load: Load, servers: &[SocketAddr], progress: &AtomicU32)
     })
 }
 
-/// Sends one file until a server takes it, beginning with this one.
+/// Sends one report, trying the servers in turn from index `first` until one accepts it.
 pub(crate) fn deliver(servers: &[SocketAddr], first: usize, name: &str, content: &str) -> Result<Sent> {
     let (begin, first) = (Instant::now(), first % servers.len());
     let (mut at, mut again) = (first, 0);
@@ -119,7 +121,7 @@ pub(crate) fn deliver(servers: &[SocketAddr], first: usize, name: &str, content:
         match send(servers[at], name, content.as_bytes()) {
             Ok(()) => return Ok(Sent { accepted: 1, again, longest: begin.elapsed() }),
             Err(error) if begin.elapsed() > LIMIT => {
-                bail!("{name} was not taken within {} s: {error}", LIMIT.as_secs())
+                bail!("{name} was not accepted within {} s: {error}", LIMIT.as_secs())
             }
             Err(_) => again += 1,
         }
@@ -140,7 +142,7 @@ fn send(server: SocketAddr, name: &str, content: &[u8]) -> std::io::Result<()> {
     expect_ok(&mut answers)?;
     (&stream).write_all(content)?;
     expect_ok(&mut answers)?;
-    // Accepted; a farewell that fails changes nothing.
+    // The report has been accepted, so a failure to send QUIT does not matter.
     let _ = (&stream).write_all(b"QUIT\n");
     Ok(())
 }
@@ -148,5 +150,5 @@ fn send(server: SocketAddr, name: &str, content: &[u8]) -> std::io::Result<()> {
 fn expect_ok(answers: &mut impl BufRead) -> std::io::Result<()> {
     let mut line = String::new();
     answers.read_line(&mut line)?;
-    if line == "SEND OK\n" { Ok(()) } else { Err(std::io::Error::other(format!("answer {line:?}"))) }
+    if line == "SEND OK\n" { Ok(()) } else { Err(std::io::Error::other(format!("unexpected response {line:?}"))) }
 }

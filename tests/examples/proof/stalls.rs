@@ -1,4 +1,5 @@
-//! The whole machine stands still for 300 ms, again and again: nothing may move.
+//! Repeatedly stalls all processes for 300 ms and verifies that this causes no shard move or database
+//! failover.
 
 use crate::dev::{Dev, all_owned};
 use crate::report::Report;
@@ -22,12 +23,12 @@ pub(crate) async fn run(dev: &Dev, count: u32, report: &mut Report) -> Result<()
         }
         std::thread::sleep(STALL);
         for pid in &pids {
-            kill(*pid, Signal::SIGCONT).with_context(|| format!("cannot continue {pid}"))?;
+            kill(*pid, Signal::SIGCONT).with_context(|| format!("cannot resume {pid}"))?;
         }
-        // Another rhythm than that of any timer.
+        // Vary the pause, so that the stalls do not synchronize with any timer.
         sleep(PAUSE + Duration::from_millis(u64::from(number * 37 % 200))).await;
     }
-    dev.until("all goes on", "", Instant::now(), Duration::from_secs(10), all_owned).await?;
+    dev.until("every shard has an owner", "", Instant::now(), Duration::from_secs(10), all_owned).await?;
     let after = dev.status("").await?;
     let owned = |status: &Value| -> Vec<Value> {
         let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
@@ -36,14 +37,14 @@ pub(crate) async fn run(dev: &Dev, count: u32, report: &mut Report) -> Result<()
     let term = |status: &Value| status["term"].as_u64().unwrap_or(0);
     let promoted = |status: &Value| status["database"]["epoch"].as_u64().filter(|_| dev.managed());
     let promotions = promoted(&after).zip(promoted(&before)).map_or(0, |(after, before)| after - before);
-    // The revision moves with the acknowledging copies too.
+    // With the built-in database, the revision also changes when the ack set does.
     let moved = !dev.managed() && before["revision"] != after["revision"];
     let same = owned(&before) == owned(&after) && !moved && promotions == 0;
     report.row(
-        format!("{count} stalls of 300 ms of all processes: shard moves, promotions of a database"),
+        format!("{count} stalls of all processes for 300 ms: shard moves, database promotions"),
         "0",
         format!(
-            "{}; {promotions} promotions; {} changes of leader; {} s",
+            "{}; {promotions} promotions; {} master changes; {} s",
             if same {
                 "0".to_owned()
             } else {

@@ -1,4 +1,5 @@
-//! Follows the run ledger in the database: when each execution was first seen there, and who stored it.
+//! Follows the run history in the database, recording when each execution first appeared and which node
+//! stored it.
 
 use crate::dev::{Dev, LOOK};
 use anyhow::{Context, Result, ensure};
@@ -9,22 +10,22 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// Rows sealed up to so many seconds ago are looked for at each look, and at every twentieth.
+/// How far back each poll looks for rows, in seconds. Every twentieth poll uses `LONG_LOOKBACK_S` instead.
 const NEAR_S: i64 = 3;
 const FAR_S: i64 = 40;
-/// A database that moves may be away for so long, and an answer takes no longer than this.
+/// How long the database may be unavailable during a failover.
 const LOST: Duration = Duration::from_secs(30);
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// An execution as it appeared.
+/// A check execution, as observed in the run history.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
     pub(crate) module: u32,
     pub(crate) slot: i64,
     pub(crate) node: Arc<str>,
-    /// Session of that node: raised when it is declared dead.
+    /// Session of that node, which is raised when the node is declared dead.
     pub(crate) session: u64,
-    /// When it was first seen: at most one look after its commit.
+    /// When the execution was first seen, at most one poll after its commit.
     pub(crate) seen: Instant,
     pub(crate) seen_unix_ms: i64,
 }
@@ -37,15 +38,15 @@ struct Seen {
     failed: Option<String>,
 }
 
-/// The follower; ends with the value.
+/// Background task that follows the run history. It stops on drop.
 #[derive(Debug)]
 pub(crate) struct Tail {
     seen: Arc<Mutex<Seen>>,
     task: JoinHandle<()>,
 }
 
-/// Unix milliseconds now.
-#[allow(clippy::disallowed_methods)] // the nodes of this machine share its clock, so cluster time is this
+/// Returns the current Unix time in milliseconds.
+#[allow(clippy::disallowed_methods)] // all nodes share this machine's clock, so this equals cluster time
 pub(crate) fn unix_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
@@ -54,14 +55,14 @@ pub(crate) fn unix_ms() -> i64 {
 impl Tail {
     pub(crate) async fn of(dev: &Dev) -> Result<Tail> {
         let mut ways = dev.databases()?.into_iter().cycle();
-        let mut pool = ways.next().context("no database")?.connect().await?;
+        let mut pool = ways.next().context("the cluster has no database endpoint")?.connect().await?;
         let lost = if dev.managed() { LOST } else { Duration::ZERO };
         let seen = Arc::new(Mutex::new(Seen::default()));
         let shared = Arc::clone(&seen);
         let task = tokio::spawn(async move {
             let mut good = Instant::now();
             for look in 0u64.. {
-                // After a pause, what came meanwhile is looked for too.
+                // After a gap, look further back to catch the rows that were written in the meantime.
                 let back = if look % 20 == 0 || good.elapsed() > LOOK * 10 { FAR_S } else { NEAR_S };
                 let asked = timeout(ANSWER, once(&pool, &shared, unix_ms() / 1000 - back)).await;
                 let error = match asked {
@@ -71,13 +72,13 @@ impl Tail {
                         continue;
                     }
                     Ok(Err(error)) => format!("{error:#}"),
-                    Err(_) => format!("no answer within {ANSWER:?}"),
+                    Err(_) => format!("no response within {ANSWER:?}"),
                 };
                 if good.elapsed() > lost {
                     locked(&shared).failed = Some(error);
                     return;
                 }
-                // Its node is dead, or the primary has moved: by another node's gate.
+                // The node is dead or the primary has moved, so try another node's database proxy.
                 let Some(way) = ways.next() else { return };
                 if let Ok(other) = way.connect().await {
                     pool = other;
@@ -88,13 +89,13 @@ impl Tail {
         Ok(Tail { seen, task })
     }
 
-    /// The newest execution of each module.
+    /// Returns the latest execution of each module.
     pub(crate) fn last(&self) -> Result<BTreeMap<u32, Run>> {
         self.check()?;
         Ok(locked(&self.seen).last.clone())
     }
 
-    /// How many were seen, and those after the first `from`.
+    /// Returns the observed executions, skipping the first `from`.
     pub(crate) fn runs(&self, from: usize) -> Result<Vec<Run>> {
         self.check()?;
         Ok(locked(&self.seen).runs.get(from..).unwrap_or_default().to_vec())
@@ -106,7 +107,7 @@ impl Tail {
 
     fn check(&self) -> Result<()> {
         let failed = locked(&self.seen).failed.clone();
-        ensure!(failed.is_none(), "the ledger cannot be followed: {}", failed.unwrap_or_default());
+        ensure!(failed.is_none(), "cannot follow the run history: {}", failed.unwrap_or_default());
         Ok(())
     }
 }
@@ -133,7 +134,7 @@ async fn once(pool: &MySqlPool, shared: &Mutex<Seen>, from: i64) -> Result<()> {
         if !seen.keys.insert((writer, incarnation, number)) {
             continue;
         }
-        for (module, slot) in elpis_store::unpack_runs(&packed).context("a ledger row cannot be read")? {
+        for (module, slot) in elpis_store::unpack_runs(&packed).context("cannot decode a run history row")? {
             let run =
                 Run { module: module.0, slot, node: node.clone(), session, seen: now, seen_unix_ms: now_ms };
             let last = seen.last.entry(run.module).or_insert_with(|| run.clone());

@@ -1,4 +1,5 @@
-//! A node is added to a cluster that works: from the command to the first result that it stored.
+//! Adds a node to a running cluster, and measures the time from the command to the node's first stored
+//! result.
 
 use crate::dev::{Dev, LOOK};
 use crate::kills::Checks;
@@ -25,7 +26,7 @@ pub(crate) async fn run(program: &Path, count: u32, report: &mut Report) -> Resu
         sleep(LOOK).await;
     };
     report.row(
-        "third node: from the command to the first result that it stored",
+        "third node: time from the command to its first stored result",
         "30 s",
         format!("{first:.1} s"),
         first <= 30.0,

@@ -1,4 +1,4 @@
-//! The nodes of an older program are updated one by one, while agents send files and checks run.
+//! Performs a rolling update from an older version while agents send reports and checks run.
 
 use crate::dev::{Dev, all_owned, database_well, is_up, line};
 use crate::files::worked_off;
@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 const AGENTS: u32 = 200;
 const EACH: u32 = 4;
-/// Files begin so long ago: none comes from the future, however many are sent.
+/// Age of the first report in seconds, chosen so that no report has a future timestamp, however many are
+/// sent.
 const AGE_S: i64 = 2 * 86_400;
 
 pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report) -> Result<()> {
@@ -26,7 +27,7 @@ pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report
     let checks = Checks::add(&dev, checks, 0).await?;
     let env = dev.env()?;
     let servers: Vec<SocketAddr> = (1..=3)
-        .map(|node| Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("no Tentacle address")?.parse()?))
+        .map(|node| Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("`elpis dev env` reports no Tentacle address")?.parse()?))
         .collect::<Result<_>>()?;
     let enough = Arc::new(AtomicBool::new(false));
     let sending = tokio::task::spawn_blocking({
@@ -37,32 +38,33 @@ pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report
     for node in dev.nodes()? {
         let begin = Instant::now();
         dev.run(&["dev", "stop", &node])?;
-        // Seen as gone first, or it would pass for back at once.
+        // Wait until the node is reported as down, or the recovery check would pass immediately.
         let gone = |status: &_| line(status, &node).is_some_and(|line| line["state"] == "down");
-        dev.until("the node is gone", &node, begin, HEALED, gone).await?;
-        // What starts from now on is the new one; the program that runs keeps its file.
+        dev.until("the node is reported as down", &node, begin, HEALED, gone).await?;
+        // Replace the binary by renaming. New processes use the new version, and running ones keep the old
+        // file.
         let next = folder.path().join("next");
         std::fs::copy(new, &next)?;
         std::fs::rename(&next, &program)?;
         dev.run(&["dev", "start", &node])?;
         let well = |status: &_| all_owned(status) && is_up(status, &node) && database_well(status);
-        let took = dev.until("the node is back", "", begin, HEALED, well).await?;
-        println!("{node} updated, and all is well after {:.1} s", took.as_secs_f32());
+        let took = dev.until("the node has rejoined", "", begin, HEALED, well).await?;
+        println!("{node} updated; the cluster was healthy after {:.1} s", took.as_secs_f32());
         slowest = slowest.max(took);
     }
     enough.store(true, Ordering::Relaxed);
     let sent = sending.await??;
     let pool = dev.database().await?;
     let missing = worked_off(&pool, sent.accepted).await?;
-    // Each file's value differs from the one before.
+    // Each report's value differs from the previous one, so every report stores a sample.
     const VALUES: &str = "SELECT COUNT(*) FROM tagent_data JOIN tagent_module m USING (id_agent_module) \
         JOIN tagent a ON a.id_agent = m.id_agent WHERE a.name LIKE 'proof-%' AND m.name = 'load'";
     let (values,): (i64,) = sqlx::query_as(VALUES).fetch_one(&pool).await?;
     report.row(
-        "three nodes of an older program updated one by one: accepted files lost",
-        "0, and each file's value is there",
+        "rolling update of three nodes from an older version: accepted reports lost",
+        "0, and every report's value is stored",
         format!(
-            "{missing} of {}, {values} values; {} tries made again, the slowest file took {:.1} s, the slowest node {:.1} s",
+            "{missing} of {}, {values} values; {} retries, slowest report {:.1} s, slowest node {:.1} s",
             sent.accepted,
             sent.again,
             sent.longest.as_secs_f32(),
@@ -73,7 +75,7 @@ pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report
     ledger(&dev, checks.from, 1, report).await
 }
 
-/// Round after round of files, each of which continues the one before.
+/// Sends consecutive workloads, each continuing from the previous one, until `stop` is set.
 fn send_until(enough: &AtomicBool, servers: &[SocketAddr]) -> Result<Sent> {
     let mut all = Sent::default();
     let mut from = unix_ms() / 1000 / 60 * 60 - AGE_S;

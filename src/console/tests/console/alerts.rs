@@ -1,4 +1,5 @@
-//! Who is told by which way is for administrators; a message's link lets whoever got it say "mine", once.
+//! Tests for alert channels, rules and notifications. Only administrators may configure them, and the link in
+//! a notification lets its recipient acknowledge the problem once.
 
 use crate::support::fill;
 use crate::support::node::{World, ask};
@@ -9,7 +10,7 @@ async fn json(web: &mut Web, path: &str) -> Value {
     serde_json::from_str(&web.get(path).await.text).unwrap()
 }
 
-/// Signed in as somebody who may look at everything.
+/// Creates a user with the read-only viewer role and returns a client that is signed in as that user.
 async fn reader(world: &World) -> Web {
     let added = ask(&world.api(), "POST", "/api/v1/users", &json!({ "name": "robin" }).to_string()).await.1;
     let added: Value = serde_json::from_str(&added).unwrap();
@@ -57,14 +58,14 @@ async fn whoever_got_a_message_says_mine_by_its_link_once() {
     world.db.execute("DELETE FROM tproblem").await.unwrap();
     let tokens = world.db.rows("SELECT token FROM tmessage ORDER BY id").await.unwrap();
     let (link, other) = (format!("/p/{}", tokens[0]), format!("/p/{}", tokens[1]));
-    // Nobody has signed in.
+    // The client is not signed in.
     let mut web = Web::open(&world).await;
     let page = web.get(&link).await;
     assert!(page.status == 200 && page.text.contains("I take care of it"), "{}", page.text);
     assert_eq!(
         world.db.rows("SELECT COUNT(*) FROM tproblem").await.unwrap(),
         ["0"],
-        "mail programs look, too"
+        "a GET must not acknowledge the problem, because email clients prefetch links"
     );
     let taken = web.post(&link, "").await;
     assert!(taken.status == 200 && taken.text.contains("Mail has it"), "{}", taken.text);
@@ -77,9 +78,9 @@ async fn whoever_got_a_message_says_mine_by_its_link_once() {
         let answer = web.send(method, path, "", &[]).await;
         assert!(answer.status == 404 || path == "/p/", "{method} {path}: {} {}", answer.status, answer.text);
     }
-    // This one told of a trouble that is over.
+    // This notification is for a problem that has been resolved.
     assert!(web.get(&other).await.text.contains("It is over"));
-    // Only that: other pages still ask who it is.
+    // The link grants nothing else: other pages still redirect to the sign-in page.
     assert_eq!(web.get("/modules/20").await.status, 303);
 }
 
@@ -118,7 +119,7 @@ async fn a_person_decides_on_messages_that_failed_or_are_held() {
     let world = World::start().await;
     fill::fill(&world, 12).await;
     fill::alerts(&world).await;
-    // Two that went together, and one by itself.
+    // Two notifications that were sent as a group, and one that was sent separately.
     world.db.execute("UPDATE tmessage SET state='held', letter=1, repeated=1 WHERE id<3").await.unwrap();
     let states = async || world.db.rows("SELECT id, state, tries FROM tmessage ORDER BY id").await.unwrap();
     let before = states().await;
@@ -178,7 +179,7 @@ async fn it_says_whose_turn_it_is() {
         ask(&world.api(), "PUT", &format!("/api/v1/alerts/ways/{first}"), r#"{"disabled": "yes"}"#).await.0,
         200
     );
-    assert_ne!(on_call(&mut web).await.0, first, "the other one stands in");
+    assert_ne!(on_call(&mut web).await.0, first, "the other channel should take over the on-call duty");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

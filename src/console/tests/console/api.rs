@@ -1,4 +1,4 @@
-//! The API as the command line uses it: over the local socket, with a real database.
+//! Tests for the API as the CLI uses it: over the local socket, with a real database.
 
 use crate::support::node;
 use node::{World, ask};
@@ -21,7 +21,7 @@ async fn checks_are_added_listed_run_and_deleted() {
     let (status, added) =
         call(&socket, "POST", "/api/v1/checks", json!({"check": "ping 10.0.0.1", "interval_s": 10})).await;
     assert_eq!((status, &added["agent"], &added["name"]), (201, &json!("10.0.0.1"), &json!("ping 10.0.0.1")));
-    // Again: what stands is returned.
+    // Adding the same check again returns the existing one.
     let (_, again) = call(&socket, "POST", "/api/v1/checks", json!({"check": "ping  10.0.0.1"})).await;
     assert_eq!(again["id"], added["id"]);
     let bulk = json!({"checks": [
@@ -116,10 +116,10 @@ async fn what_cannot_be_done_is_said_with_the_fix() {
             "{method} {path}: {got} {said}"
         );
     }
-    // Nothing of a refused bulk request is there.
+    // A rejected bulk request creates nothing.
     assert_eq!(world.db.rows("SELECT COUNT(*) FROM tagent").await.unwrap(), ["0"]);
 
-    // Without a lease: read-only, and said.
+    // Without a lease the console is read-only, and the error explains why.
     *world.lease.lock().unwrap() = false;
     let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
     loop {
@@ -144,7 +144,7 @@ async fn a_question_asked_while_the_database_moves_is_answered_there() {
         );
         let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
         while world.db.rows(&waiting).await.unwrap() == ["0"] {
-            assert!(tokio::time::Instant::now() < deadline, "nothing is in state {state:?}");
+            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for a connection in state {state:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };

@@ -1,4 +1,5 @@
-//! A real browser: signs in, sees live data, watches a node go. Screenshots are kept in `target/artefacts`.
+//! Tests in a real browser: signing in, live updates and a node failure. Screenshots are saved in
+//! `target/artefacts`.
 
 use crate::support::driver;
 use crate::support::fill;
@@ -12,10 +13,10 @@ use std::time::Duration;
 pub(crate) async fn browser(name: &str) -> Option<Driver> {
     let driver = Driver::start(name).await;
     if driver.is_none() {
-        // Past the test harness, which keeps what a passing test prints.
+        // Write to stderr directly, because the test harness captures the printed output of passing tests.
         let _ = writeln!(
             std::io::stderr(),
-            "SKIPPED: chromium or chromedriver is not installed; `make setup` installs them"
+            "SKIPPED: chromium or chromedriver is not installed; run `make setup` to install them"
         );
     }
     driver
@@ -31,7 +32,7 @@ async fn a_person_chooses_a_password_before_anything_else() {
     driver.sign_in(&password).await;
     driver.wait_text("Choose a password of your own").await;
     driver.screenshot("1-must-change").await;
-    // Neither an address nor the keys lead elsewhere.
+    // Neither a URL nor a keyboard shortcut bypasses the password change.
     driver.go(&format!("{base}/agents")).await;
     driver.wait_text("Choose a password of your own").await;
     driver.keys("go").await;
@@ -44,7 +45,7 @@ async fn a_person_chooses_a_password_before_anything_else() {
     driver.screenshot("2-changed").await;
     driver.keys("gc").await;
     driver.wait_text("gives out leases").await;
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser complains (content security?)");
+    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (check the content security policy)");
     driver.end().await;
 }
 
@@ -62,7 +63,7 @@ async fn a_person_signs_in_and_watches_a_node_go() {
     driver.wait_text("gives out leases").await;
     driver.screenshot("2-cluster").await;
 
-    // Node n3 dies: the page says so by itself.
+    // Node n3 fails, and the page updates automatically.
     {
         let mut status = world.status.lock().unwrap();
         status["nodes"][2]["state"] = json!("down");
@@ -86,20 +87,20 @@ async fn a_person_signs_in_and_watches_a_node_go() {
     driver.go(&base).await;
     driver.wait_text("Survival").await;
     driver.screenshot("4-problems").await;
-    // Values follow without a reload.
+    // Values update without a reload.
     world.db.execute("UPDATE tmodule_state SET data='91.70000', status=1, last_status_change=utimestamp WHERE id_agent_module=20").await.unwrap();
     world.db.execute("UPDATE tagent_count SET critical_count=critical_count+1, warning_count=warning_count-1 WHERE id_agent=1").await.unwrap();
     driver.wait_text("91.7\u{a0}%").await;
-    // The first click counts, whatever the system prefers.
+    // The first click on the theme switch takes effect, regardless of the system's color scheme.
     driver.prefers("dark").await;
     let colour = "return getComputedStyle(document.documentElement).backgroundColor";
     let dark = driver.run(colour).await;
     driver.click(".menu summary").await;
     driver.click("button[name=to][value=light]").await;
-    driver.until("a light page", Duration::from_secs(9), colour, |now| *now != dark).await;
+    driver.until("the light theme is applied", Duration::from_secs(9), colour, |now| *now != dark).await;
     driver.click(".menu summary").await;
     driver.click("button[name=to][value=dark]").await;
-    driver.until("a dark page", Duration::from_secs(9), colour, |now| *now == dark).await;
+    driver.until("the dark theme is applied", Duration::from_secs(9), colour, |now| *now == dark).await;
     for (name, path) in [
         ("5-problems-dark", "/"),
         ("6-cluster-dark", "/cluster"),
@@ -124,11 +125,11 @@ async fn a_person_signs_in_and_watches_a_node_go() {
         driver.wait_text("Times are UTC").await;
         driver.screenshot(name).await;
     }
-    // Keys lead from page to page.
+    // Keyboard shortcuts navigate between pages.
     driver.keys("c").await;
     driver.wait_text("Severity").await;
     driver.keys("gp").await;
     driver.wait_text("Survival").await;
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser complains (content security?)");
+    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (check the content security policy)");
     driver.end().await;
 }

@@ -1,4 +1,5 @@
-//! Everything can be changed, by page and API, by those who may; who may not changes nothing, and it is recorded.
+//! Tests for configuration changes via pages and the API. Users without permission cannot change anything,
+//! and their attempts are audited.
 
 use crate::support::node::{World, ask};
 use crate::support::web::Web;
@@ -19,7 +20,7 @@ async fn csrf(web: &mut Web) -> String {
     session["csrf"].as_str().unwrap().to_owned()
 }
 
-/// A form as a browser sends it: each field with what stood there.
+/// Encodes a form as a browser submits it. Each field is given as (name, previous value, new value).
 fn form(csrf: &str, fields: &[(&str, &str, &str)]) -> String {
     let encoded = |text: &str| text.bytes().map(|byte| format!("%{byte:02X}")).collect::<String>();
     let field = |(name, was, value): &(&str, &str, &str)| {
@@ -40,7 +41,7 @@ async fn a_reader_changes_nothing_by_any_operation_or_form_and_each_try_is_recor
     let token = csrf(&mut web).await;
     let change = json!({"current": password, "new": "correct-horse"}).to_string();
     let own = web.send("POST", "/api/v1/password", &change, &[("x-csrf-token", &token)]).await;
-    assert_eq!(own.status, 200, "one's own password is one's own: {}", own.text);
+    assert_eq!(own.status, 200, "a viewer may change their own password: {}", own.text);
 
     let tables = "SELECT (SELECT COUNT(*) FROM tagent), (SELECT SUM(flag) FROM tagent_module), (SELECT COUNT(*) FROM tgroup), \
                   (SELECT COUNT(*) FROM tuser WHERE disabled=0), (SELECT GROUP_CONCAT(value ORDER BY token) FROM tconfig)";
@@ -67,7 +68,7 @@ async fn a_reader_changes_nothing_by_any_operation_or_form_and_each_try_is_recor
             answer.status,
             answer.text
         );
-        assert_eq!(refusals().await, had + 1, "{} has its row", one.name);
+        assert_eq!(refusals().await, had + 1, "{} should add one audit record", one.name);
         tried.insert(one.name);
     }
     assert!(tried.len() > 20, "{tried:?}");
@@ -75,9 +76,9 @@ async fn a_reader_changes_nothing_by_any_operation_or_form_and_each_try_is_recor
         let had = refusals().await;
         let answer = web.post(&filled(path), &format!("csrf={token}")).await;
         assert!(answer.status == 403 && answer.text.contains("<html"), "{path}: {}", answer.status);
-        assert_eq!(refusals().await, had + 1, "{path} ({operation}) has its row");
+        assert_eq!(refusals().await, had + 1, "{path} ({operation}) should add one audit record");
     }
-    // On the machine itself, through the socket for readers.
+    // Local access through the read-only socket.
     let readers = world.dir.path().join("read/api.sock");
     for (method, path, status) in [
         ("GET", "/api/v1/agents", 200),
@@ -90,8 +91,8 @@ async fn a_reader_changes_nothing_by_any_operation_or_form_and_each_try_is_recor
     }
     let by_command = "SELECT operation FROM taudit WHERE refused=1 AND means='command' ORDER BY id_audit";
     assert_eq!(world.db.rows(by_command).await.unwrap(), ["agent delete", "node order"]);
-    assert_eq!(world.db.rows(tables).await.unwrap(), before, "nothing was changed");
-    // What a reader may not use is not offered.
+    assert_eq!(world.db.rows(tables).await.unwrap(), before, "the database should be unchanged");
+    // Pages hide the controls that a viewer may not use.
     for path in [
         "/",
         "/agents",
@@ -106,7 +107,7 @@ async fn a_reader_changes_nothing_by_any_operation_or_form_and_each_try_is_recor
         assert_eq!(page.status, 200, "{path}");
         for part in ["/checks/add", "type=\"checkbox\"", "1/settings\"", "method=\"post\" action=\"/settings"]
         {
-            assert!(!page.text.contains(part), "{path} offers {part}: {}", page.text);
+            assert!(!page.text.contains(part), "{path} shows {part} to a viewer: {}", page.text);
         }
     }
     assert_eq!(web.get("/agents/10.0.0.1/settings").await.status, 403);
@@ -133,7 +134,7 @@ async fn settings_are_changed_by_page_and_taken_back() {
     );
     assert!(
         wrong.text.contains("value=\"90\"") && wrong.text.contains("href=\"#f-critical\""),
-        "what was typed stays"
+        "the form should keep the submitted input"
     );
     let right = web
         .post(
@@ -148,10 +149,10 @@ async fn settings_are_changed_by_page_and_taken_back() {
         page.contains("Saved") && page.contains("data-undo") && page.contains("value=\"90..\""),
         "{page}"
     );
-    // Somebody else was quicker: nothing is lost in silence.
+    // Another user changed the value first: the conflict is reported, so no change is lost silently.
     let late = web.post(&path, &form(&token, &[("interval", "0", "30")])).await;
     assert!(late.status == 409 && late.text.contains("changed meanwhile"), "{} {}", late.status, late.text);
-    // The form has what stands now, but for what was typed.
+    // The form shows the current values, except in the fields that the user edited.
     let stands = [
         "name=\"was.interval\" value=\"60\"",
         "name=\"interval\" value=\"30\"",
@@ -173,7 +174,7 @@ async fn settings_are_changed_by_page_and_taken_back() {
     let audit = web.get("/settings/audit").await.text;
     assert!(audit.contains("critical &quot;none&quot; → &quot;90..&quot;"), "{audit}");
 
-    // Many at once: first what it would change, then all of them.
+    // Bulk change: first a dry run, then the change itself.
     for n in 2..5 {
         api(&world, "POST", "/api/v1/checks", json!({"check": format!("latency 10.0.0.{n}")})).await;
     }
@@ -186,7 +187,7 @@ async fn settings_are_changed_by_page_and_taken_back() {
     let location = done.header("location").to_owned();
     assert!(location.contains(".4."), "{location} {} {}", done.status, done.text);
     assert!(web.get(&location).await.text.contains("data-undo"));
-    // An address that somebody else has made up offers no undo.
+    // A forged URL does not offer an undo button.
     let (forged, _) = location.rsplit_once('.').unwrap();
     assert!(!web.get(&format!("{forged}.1")).await.text.contains("data-undo"));
     assert_eq!(world.db.rows("SELECT SUM(min_warning) FROM tagent_module").await.unwrap(), ["200"]);
@@ -238,17 +239,17 @@ async fn what_holds_for_all_agents_is_set_by_page_and_reaches_the_tentacle_serve
         "{shown}"
     );
     assert!(!web.get("/settings/general").await.text.contains("s3cret"));
-    // The Tentacle server of this node reads it here.
+    // The Tentacle server of this node reads the password from this file.
     let file = world.dir.path().join("certificate/agents.password");
     let begin = std::time::Instant::now();
     while !std::fs::read_to_string(&file).is_ok_and(|text| text == "s3cret") {
-        assert!(begin.elapsed().as_secs() < 60, "the password never came");
+        assert!(begin.elapsed().as_secs() < 60, "timed out waiting for the password file to be written");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     let (status, _) = api(&world, "PATCH", "/api/v1/settings", json!({"agents_password": ""})).await;
     assert_eq!(status, 200);
     while file.exists() {
-        assert!(begin.elapsed().as_secs() < 60, "the password never went");
+        assert!(begin.elapsed().as_secs() < 60, "timed out waiting for the password file to be removed");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 }
@@ -280,11 +281,11 @@ async fn groups_users_and_a_whole_configuration() {
         let (status, odd) =
             api(&world, "POST", "/api/v1/agents/set", json!({"name": name, "settings": {"disabled": "yes"}}))
                 .await;
-        assert_eq!(status, 404, "{name:?} is no agent: {odd}");
+        assert_eq!(status, 404, "{name:?} should not match an agent: {odd}");
     }
     let (_, one) = api(&world, "GET", "/api/v1/config?agent=web*", Value::Null).await;
     assert_eq!(one["agents"].as_array().map(Vec::len), Some(1), "{one}");
-    // What is shown can be applied, and changes nothing.
+    // The exported configuration can be applied and changes nothing.
     let (_, shown) = api(&world, "GET", "/api/v1/config", Value::Null).await;
     let web_1 = shown["agents"].as_array().unwrap().iter().find(|agent| agent["name"] == "web-1").unwrap();
     assert_eq!(
@@ -324,7 +325,7 @@ async fn an_export_applies_whatever_reports_have_set_and_however_large_it_is() {
     let (_, export) = api(&world, "GET", "/api/v1/config", Value::Null).await;
     assert_eq!(export["omitted"].as_array().map(Vec::len), Some(2), "{}", export["omitted"]);
     assert_eq!(api(&world, "POST", "/api/v1/config", export.clone()).await.1["changed"], 0);
-    // As an earlier release exported it.
+    // The same module as exported by an earlier release.
     let log = json!({ "name": "log", "interval": 99_999_999, "critical": "(" });
     let old = json!({ "version": 1, "agents": [{ "name": "b-odd", "modules": [log] }] });
     assert_eq!(api(&world, "POST", "/api/v1/config", old).await.1["changed"], 0);
@@ -358,6 +359,6 @@ async fn the_document_describes_what_is_there() {
     }
     assert!(
         document["paths"]["/api/v1/users/{name}/password"].is_null(),
-        "that one is for the machine itself"
+        "local-only operations should not be documented"
     );
 }

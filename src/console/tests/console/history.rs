@@ -1,4 +1,4 @@
-//! The history database: named, looked at, switched off, by program and on its page.
+//! Tests for configuring, inspecting and disabling the history database via the API and its page.
 
 use crate::support::node::{World, ask};
 use crate::support::web::Web;
@@ -21,13 +21,13 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     let old = TestDb::empty().await.unwrap();
     let url = old.endpoint().url.replace("mysql://", "mysql://root@");
 
-    // A look changes nothing.
+    // A connection test changes nothing.
     let (code, look) = call("POST", "/api/v1/history/test", &json!({ "url": url })).await;
     assert_eq!(
         (code, &look["reachable"], &look["problem"], &look["same_host"]),
         (200, &json!(true), &json!(""), &json!(true))
     );
-    assert!(old.connection().await.is_err(), "it made the database");
+    assert!(old.connection().await.is_err(), "the connection test must not create the database");
     assert_eq!(status().await["configured"], false);
 
     let named = json!({ "url": url, "password": "never shown", "days": 9 });
@@ -52,7 +52,8 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     let purge = "SELECT value FROM tconfig WHERE token LIKE '%purge' ORDER BY token";
     assert_eq!(old.rows(purge).await.unwrap(), ["1000", "0", "90"]);
     assert_eq!(status().await["text_keep"], 90);
-    // Whoever types one of them gets told, not an empty history.
+    // A retention that is too short for the archive delay is rejected, whichever of the two is changed.
+    // Accepting it would leave the history empty.
     for odd in [json!({ "keep": 10 }), json!({ "days": 1000 })] {
         let (code, answer) = call("PATCH", path, &odd).await;
         assert!(code == 400 && answer["error"].as_str().unwrap().starts_with("keep: "), "{answer}");
@@ -69,7 +70,7 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     let rows = "SELECT value FROM tconfig WHERE token LIKE 'history_event%' ORDER BY token";
     assert_eq!(world.db.rows(rows).await.unwrap(), ["60", "1"]);
 
-    // One that another cluster writes to is taken over only when that is meant.
+    // Taking over a database that another cluster writes to requires explicit confirmation.
     old.execute("UPDATE tconfig SET value='theirs' WHERE token='cluster' AND value='u'").await.unwrap();
     world.db.execute("UPDATE tconfig SET value='0' WHERE token='history_db_enabled'").await.unwrap();
     let again = json!({ "days": 9 });
@@ -83,7 +84,7 @@ async fn a_history_database_is_named_tested_and_switched_off() {
         "{answer}"
     );
 
-    // Samples lie there: another one is taken only when that is meant.
+    // Once the history database holds samples, switching to another one requires explicit confirmation.
     let (store, job) = (world.db.store().await.unwrap(), Writer::of_job("history", 1));
     store.take_job(&job, "Moves", "n2").await.unwrap();
     let old_sample = format!("INSERT INTO tagent_data VALUES (7, {}, 0, 1.5)", world.now() - 100 * 86_400);
@@ -116,7 +117,8 @@ async fn a_history_database_is_named_tested_and_switched_off() {
         odd.text
     );
 
-    // The form has both fields: 0 days of texts is "for ever" only when somebody has said so.
+    // The form always submits both fields. A text retention of 0 days means "forever" only when the user has
+    // chosen it explicitly.
     let (code, _) = call("PATCH", path, &json!({ "text_days": 0, "text_keep": 0 })).await;
     assert_eq!(code, 200);
     let texts = "text_days=7&was.text_days=0&text_keep=0&was.text_keep=0";
@@ -127,13 +129,14 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     assert_eq!(web.post("/settings/history/off", &csrf).await.status, 303);
     let off = status().await;
     assert_eq!((&off["configured"], &off["moves"], &off["rows"]), (&json!(true), &json!(false), &json!(1)));
-    // On again, it knows how far it was.
+    // Re-enabling the history database preserves the archiving progress.
     assert_eq!(call("PATCH", "/api/v1/history?same_host=yes", &json!({ "days": 12 })).await.0, 200);
     assert_eq!((status().await["rows"].clone(), status().await["moves"].clone()), (json!(1), json!(true)));
     assert_eq!(call("DELETE", "/api/v1/history?forget=yes", &Value::Null).await.0, 200);
     assert_eq!(status().await["configured"], false);
 
-    // Far from an error: a graph that needs it says that it is missing. Nobody listens at port 1.
+    // An unreachable history database is not an error: a graph that needs it reports that data is missing.
+    // Nothing listens on port 1.
     let (code, added) = call("POST", "/api/v1/checks", &json!({ "check": "ping 10.0.0.1" })).await;
     assert_eq!(code, 201, "{added}");
     let id = world.db.rows("SELECT MAX(id_agent_module) FROM tagent_module").await.unwrap().remove(0);
@@ -147,7 +150,7 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     let words = "History can't be reached.";
     let page = web.get(&format!("/modules/{id}?span=2592000")).await;
     assert!(page.status == 200 && page.text.contains(words), "{}", page.text);
-    assert!(!web.get(&format!("/modules/{id}?span=86400")).await.text.contains(words), "it needs no history");
+    assert!(!web.get(&format!("/modules/{id}?span=86400")).await.text.contains(words), "a one-day graph should not need the history database");
     let (_, data) = call("GET", &format!("/api/v1/modules/{id}/data?from={}", at - 9), &Value::Null).await;
     assert_eq!(data["history_away"], true, "{data}");
     let missing = "older values are missing";

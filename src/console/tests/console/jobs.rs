@@ -1,4 +1,4 @@
-//! What runs once in the cluster: listed, and told to run, by program and on its page.
+//! Tests for cluster-wide jobs, storage usage and backups, via the API and pages.
 
 use crate::support::fill;
 use crate::support::node::{World, ask};
@@ -21,7 +21,7 @@ async fn a_job_is_listed_and_told_to_run() {
         "{answer}"
     );
 
-    // A worker takes it, and it fails.
+    // A worker takes the job, and the run fails.
     let (store, job) = (world.db.store().await.unwrap(), Writer::of_job("purge", 1));
     store.take_job(&job, "Deletes <old> rows", "n2").await.unwrap();
     store.begin_job(&job, world.now() - 90).await.unwrap();
@@ -45,7 +45,7 @@ async fn a_job_is_listed_and_told_to_run() {
         world.db.rows("SELECT operation, refused, summary FROM taudit ORDER BY id_audit").await.unwrap();
     assert_eq!(audit.last().unwrap(), "job run|0|job purge told to run");
 
-    // The run takes the order; the page gives another one.
+    // The run consumes the pending request, and the page submits a new one.
     store.begin_job(&job, world.now()).await.unwrap();
     store.end_job(&job, 20, &Err("no <room>".to_owned())).await.unwrap();
     let mut web = Web::signed_in(&world).await;

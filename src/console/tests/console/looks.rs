@@ -1,15 +1,15 @@
-//! Each page in a real browser, light and dark, on a desk and on a phone: nothing that keeps people out, nothing wider than the
-//! window.
+//! Checks every page in a real browser, in the light and dark themes and at desktop and phone sizes, for
+//! accessibility violations and horizontal overflow.
 
 use crate::browser::browser;
 use crate::support::fill;
 use crate::support::node::World;
 use serde_json::json;
 
-/// Made ready by `scripts/web`.
+/// Path of the axe-core script, which `scripts/web` installs.
 const AXE: &str = "../../target/web/node_modules/axe-core/axe.min.js";
 
-/// Pages with something on them; those of one thing are about the first.
+/// Pages to check, all with content. Detail pages show the first agent or module.
 const PAGES: &[&str] = &[
     "/",
     "/agents",
@@ -55,14 +55,14 @@ const PAGES: &[&str] = &[
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_page_can_be_used_by_everybody() {
     let Some(driver) = browser("looks").await else { return };
-    // Without it the pages are still measured.
+    // Without axe-core, the pages are still checked for overflow.
     let axe = match (std::fs::read_to_string(AXE), std::env::var("ELPIS_NO_WEB")) {
         (Ok(axe), _) => axe,
         (Err(_), Ok(why)) => {
             println!("SKIPPED: accessibility ({why})");
             "window.axe = { run: async () => ({ violations: [] }) }".to_owned()
         }
-        (Err(error), Err(_)) => panic!("{AXE}: {error}; scripts/web brings it"),
+        (Err(error), Err(_)) => panic!("{AXE}: {error}; run scripts/web to install it"),
     };
     let world = World::start().await;
     fill::fill(&world, 60).await;
@@ -112,6 +112,6 @@ async fn every_page_can_be_used_by_everybody() {
     assert!(wrong.is_empty(), "{} findings:\n{}", wrong.len(), wrong.join("\n"));
     let complaints: Vec<String> =
         driver.complaints().await.into_iter().filter(|line| !line.contains("favicon")).collect();
-    assert_eq!(json!(complaints), json!([]), "the browser complains (content security?)");
+    assert_eq!(json!(complaints), json!([]), "the browser logged errors (check the content security policy)");
     driver.end().await;
 }

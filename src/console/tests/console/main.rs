@@ -1,5 +1,5 @@
-//! The console on a real MariaDB: its API, its pages, and both in a real browser.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a test may stop at the first surprise
+//! Integration tests for the console against a real MariaDB: the API and the pages, also in a real browser.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // tests may panic on unexpected results
 
 mod alerts;
 mod api;

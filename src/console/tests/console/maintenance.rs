@@ -1,4 +1,4 @@
-//! How long data is kept, and what is deleted earlier: by program and on the page.
+//! Tests for retention settings and manual purges, via the API and the Retention page.
 
 use crate::support::node::{World, ask};
 use crate::support::web::Web;
@@ -41,7 +41,7 @@ async fn old_data_of_an_agent_is_counted_and_then_deleted() {
     }
     assert_eq!(store.job(&job).await.unwrap().asked, 0);
 
-    // On the page the number is typed first.
+    // On the page, the user must first confirm by typing the row count.
     let mut web = Web::signed_in(&world).await;
     let page = web.get("/settings/keep").await.text;
     for part in ["Thin out numbers", "Delete earlier", "ICMP round trip"] {
@@ -62,7 +62,7 @@ async fn old_data_of_an_agent_is_counted_and_then_deleted() {
     store.purge(&job, now).await.unwrap();
     assert_eq!(world.db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["9"]);
 
-    // Choices that were released go on alone.
+    // Settings from earlier releases can still be changed individually.
     let (_, kept) = call("POST", "/api/v1/keep", json!({ "texts": 3 })).await;
     assert_eq!(
         (&kept["texts"], &kept["compact_after"], &kept["compact_step"]),
@@ -74,7 +74,7 @@ async fn old_data_of_an_agent_is_counted_and_then_deleted() {
     assert!(status == 400 && said["error"].as_str().unwrap().contains("the maximum is 1 d"), "{said}");
     let (status, _) = call("POST", "/api/v1/keep", json!({ "compact_step": 9, "texts": 99_999 })).await;
     assert_eq!((status, store.compaction().await.unwrap().step_h), (400, 1));
-    assert_eq!(store.keep_days().await.unwrap().texts, 3, "all of it, or nothing");
+    assert_eq!(store.keep_days().await.unwrap().texts, 3, "a rejected request must not change any setting");
     let (status, said) = call("POST", "/api/v1/maintenance", json!({})).await;
     assert!(status == 409 || status == 404, "{said}");
 }

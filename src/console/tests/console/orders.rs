@@ -1,4 +1,5 @@
-//! What an operator orders on pages and by API: over TLS, with a real database and a node agent that says what the test wants.
+//! Tests for administrative actions via pages and the API: over TLS, with a real database and a mock node
+//! daemon.
 
 use crate::support::web;
 use crate::support::{fill, node};
@@ -33,7 +34,7 @@ async fn orders_go_to_the_node_agent_and_their_outcome_is_shown() {
     }
     assert_eq!(web.post("/cluster/orders", "csrf=0&order=drain&node=n2").await.status, 403);
 
-    // What a node does.
+    // Changing the roles of a node.
     for (roles, status, part) in
         [("console", 200, "n2 has these roles"), ("none", 422, "nobody would run checks")]
     {
@@ -55,7 +56,7 @@ async fn a_console_that_is_switched_off_closes_its_port_and_opens_it_again() {
     let until = async |open: bool| {
         let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(20);
         while tokio::net::TcpStream::connect(world.listen).await.is_ok() != open {
-            assert!(tokio::time::Instant::now() < deadline, "the port is not as it should be: open {open}");
+            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the port state: expected open = {open}");
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     };
@@ -67,7 +68,7 @@ async fn a_console_that_is_switched_off_closes_its_port_and_opens_it_again() {
             map.off = if off { [(1, [Role::Console].into())].into() } else { [].into() };
         }
         until(!off).await;
-        // The command line goes on.
+        // The CLI's local socket keeps working.
         let (api, path) = (world.api(), "/api/v1/cluster");
         let asked = elpis_node_api::request::<serde_json::Value>(&api, Method::GET, path, None::<&()>);
         assert_eq!(asked.await.unwrap()["cluster"], "site");
@@ -80,7 +81,7 @@ async fn a_machine_that_waits_is_shown_and_let_in_by_its_words() {
     let world = World::start().await;
     let mut web = Web::signed_in(&world).await;
     assert!(!web.get("/cluster").await.text.contains("waits to be let in"));
-    // A name that the node agent did not clean must not be HTML.
+    // A name that the node daemon did not sanitize must be escaped, not rendered as HTML.
     world.status.lock().unwrap()["waiting"] = json!([
         { "name": "wren<b>", "address": "10.0.0.7:7946" },
         { "name": "kite", "address": "10.0.0.8:7946", "live": true },
@@ -123,7 +124,8 @@ async fn an_operator_gives_a_certificate_and_takes_it_back() {
     let world = World::start().await;
     let own = elpis_tls::certificates(&world.dir.path().join("console.crt")).unwrap();
     let own = elpis_tls::fingerprint(&own[0]);
-    // What the next connection is shown, whatever it thinks of it; and what the API says of it.
+    // Helpers that return the certificate served to a new connection (without verifying it), and the
+    // certificates that the API reports.
     let shown = async || {
         let config = elpis_tls::client::that(elpis_tls::Verifier::any()).unwrap();
         let stream = tokio::net::TcpStream::connect(world.listen).await.unwrap();
@@ -155,7 +157,7 @@ async fn an_operator_gives_a_certificate_and_takes_it_back() {
     let encoded: String = pem.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let refused = web.post("/cluster/certificate", &format!("csrf={csrf}&pem={}", &encoded[..600])).await;
     assert!(refused.status == 422 && refused.text.contains("not taken: "), "{}", refused.text);
-    assert!(!refused.text.contains("PRIVATE KEY"), "what was sent comes back");
+    assert!(!refused.text.contains("PRIVATE KEY"), "the response must not echo the submitted key");
     assert_eq!(web.post("/cluster/certificate", &format!("csrf=0&pem={encoded}")).await.status, 403);
     assert_eq!(shown().await, own);
     let taken = web.post("/cluster/certificate", &format!("csrf={csrf}&pem={encoded}")).await;
@@ -165,11 +167,11 @@ async fn an_operator_gives_a_certificate_and_takes_it_back() {
     assert_eq!((&after["sha256"], &after["given"]), (&json!(print), &json!(true)));
     assert_eq!(after["names"], json!(["elpis.example.org"]));
     assert!(!after.to_string().contains("PRIVATE KEY"), "{after}");
-    assert_eq!(kept().await, json!([]), "the one that is shown is no other one");
+    assert_eq!(kept().await, json!([]), "the active certificate should not be listed among the other stored ones");
     let file = world.dir.path().join("certificate/given.pem");
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(&file).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o640);
-    // A download, without the key.
+    // The download does not include the private key.
     let download = web.get("/cluster/certificate.pem").await;
     assert_eq!(download.text.replace('\r', ""), made.cert.pem().replace('\r', ""));
 
@@ -177,7 +179,7 @@ async fn an_operator_gives_a_certificate_and_takes_it_back() {
     assert_eq!(own_again.status, 303, "{}", own_again.text);
     assert_eq!(shown().await, own);
     assert!(!file.exists());
-    // By API, as a program would.
+    // The same via the API.
     let body = json!({ "pem": pem }).to_string();
     let (status, text) = node::ask(&world.api(), "POST", "/api/v1/certificate", &body).await;
     assert!(status == 200 && shown().await == print, "{status} {text}");
@@ -185,7 +187,8 @@ async fn an_operator_gives_a_certificate_and_takes_it_back() {
     assert!(status == 200 && shown().await == own, "{status} {text}");
 }
 
-/// A backup of the database has them; the cluster that goes on from it has other machines.
+/// Database backups include the certificates, but a cluster restored from a backup runs on different
+/// machines.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_of_a_lost_console_can_be_used_again() {
     let world = World::start().await;
@@ -203,13 +206,13 @@ async fn a_certificate_of_a_lost_console_can_be_used_again() {
     let node = shown["node"].as_str().unwrap();
     let begin = std::time::Instant::now();
     while in_database(node).await.as_ref() != Some(&pem) {
-        assert!(begin.elapsed().as_secs() < 30, "the database does not get it");
+        assert!(begin.elapsed().as_secs() < 30, "timed out waiting for the certificate to be stored in the database");
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
     let (status, said) = api("DELETE", "/api/v1/certificate", json!(null)).await;
     assert_eq!(status, 200, "{said}");
     while in_database(node).await.is_some() {
-        assert!(begin.elapsed().as_secs() < 60, "the key stays in the database");
+        assert!(begin.elapsed().as_secs() < 60, "timed out waiting for the key to be removed from the database");
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
 
@@ -246,7 +249,7 @@ async fn a_code_for_an_emergency_login_is_shown_once_and_opens_one() {
     let again = web.get("/cluster/emergency").await;
     assert!(again.text.contains("There is a code since") && !again.text.contains(code), "{}", again.text);
     assert_eq!(elpis_console::emergency::spend(world.dir.path(), code), Ok(()));
-    // By API, and taken back.
+    // Create a code via the API, then revoke it.
     let ask = async |method, status| {
         let (got, text) = node::ask(&world.api(), method, "/api/v1/emergency-login", "").await;
         assert_eq!(got, status, "{text}");
@@ -277,7 +280,7 @@ async fn an_image_is_sent_and_an_update_begun_on_its_page_and_by_the_api() {
         format!("{token}{head}{file}\r\n--x--\r\n")
     };
     let multipart = [("content-type", "multipart/form-data; boundary=x")];
-    // Larger than any other form may be.
+    // Larger than the body limit of all other forms.
     let image = "I".repeat(3 << 20);
     for (token, file, status, says) in [
         (csrf.as_str(), image.as_str(), 303, ""),
@@ -311,7 +314,8 @@ async fn an_image_is_sent_and_an_update_begun_on_its_page_and_by_the_api() {
     );
     assert!(web.get("/api/v1/update").await.text.contains("\"seconds\":360"));
 
-    // From an address: what is there, what is no image, and nothing.
+    // Download from a URL: a valid image, a file that is not an image, a missing file and a truncated
+    // transfer.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = format!("http://{}", listener.local_addr().unwrap());
     let files = axum::Router::new()
@@ -337,13 +341,13 @@ async fn an_image_is_sent_and_an_update_begun_on_its_page_and_by_the_api() {
     let odd = web.send("POST", "/api/v1/update/fetch", "{\"url\":\"file:///etc/passwd\"}", &token).await;
     assert!(odd.status == 422 && odd.text.contains("is no address as https://"), "{}", odd.text);
     assert_eq!(web.post("/cluster/update/fetch", &format!("csrf=0&url={at}")).await.status, 403);
-    // Without an address, from where this machine was told.
+    // Without a URL, the machine's configured update URL is used.
     assert!(web.get("/cluster/update").await.text.contains("value=\"http://127.0.0.1:1/elpis.iso\""));
     let told = web.send("POST", "/api/v1/update/fetch", "", &token).await;
     assert!(told.status == 422 && told.text.contains("127.0.0.1"), "{} {}", told.status, told.text);
 }
 
-/// An image whose server goes in the middle of it.
+/// Returns an image body that fails partway through the transfer.
 fn torn() -> impl futures_util::Stream<Item = std::io::Result<Vec<u8>>> + Send {
     futures_util::stream::iter([Ok(vec![b'I'; 1 << 20]), Err(std::io::Error::other("torn"))])
 }

@@ -1,4 +1,4 @@
-//! Pages and sign-in over TLS, with a real database and a node agent that says what the test wants.
+//! Tests for pages and sign-in over TLS, with a real database and a mock node daemon.
 
 use crate::support::fill;
 use crate::support::node;
@@ -44,13 +44,13 @@ async fn only_the_signed_in_see_anything() {
     }
     assert_eq!(web.get("/").await.status, 200);
 
-    // The database knows the token's hash alone.
+    // The database stores only the hash of the session token.
     let token = web.cookie.split_once('=').unwrap().1.to_owned();
     let stored = world.db.rows("SELECT LOWER(HEX(token)) FROM tsession").await.unwrap();
     assert!(stored.len() == 1 && stored[0] != token);
     assert!(world.db.rows("SELECT password FROM tuser").await.unwrap()[0].starts_with("$argon2id$"));
 
-    // Programs: the same session, and a token for what changes something.
+    // API clients use the same session, plus a CSRF token for requests that change something.
     let body = json!({"check": "ping 10.0.0.1"}).to_string();
     assert_eq!(web.send("POST", "/api/v1/checks", &body, &[]).await.status, 403);
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
@@ -103,14 +103,14 @@ async fn a_password_that_a_machine_made_opens_nothing_but_its_change() {
         let told = answer.text.contains("must be changed") && answer.text.contains("POST /api/v1/password");
         assert!(answer.status == 403 && told, "{method} {path}: {} {}", answer.status, answer.text);
     }
-    // What watches the machine goes on, and so does the command line.
+    // Health checks, metrics and the CLI keep working.
     assert_eq!(web.get("/healthz").await.status, 200);
     let token = std::fs::read_to_string(world.dir.path().join("metrics.token")).unwrap();
     let bearer = format!("Bearer {}", token.trim());
     assert_eq!(web.send("GET", "/metrics", "", &[("authorization", &bearer)]).await.status, 200);
     assert_eq!(node::ask(&world.api(), "GET", "/api/v1/agents", "").await.0, 200);
 
-    // A program does it; all is open at once.
+    // Changing the password via the API unlocks everything immediately.
     let body = json!({"current": first, "new": "correct-horse"}).to_string();
     let done = web.send("POST", "/api/v1/password", &body, &[("x-csrf-token", &csrf)]).await;
     assert_eq!(done.status, 200, "{}", done.text);
@@ -119,7 +119,7 @@ async fn a_password_that_a_machine_made_opens_nothing_but_its_change() {
     }
     let account = web.get("/account").await.text;
     assert!(!account.contains("Choose a password") && account.contains(&bearer), "{account}");
-    // Who goes away without it may do so.
+    // A user can sign out without changing the password.
     let (_, text) = node::ask(&world.api(), "POST", "/api/v1/users/admin/password", "{}").await;
     let given: serde_json::Value = serde_json::from_str(&text).unwrap();
     let given = given["password"].as_str().unwrap();
@@ -153,10 +153,10 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
     let done = web.post("/account", &form(&first, "correct-horse", "correct-horse")).await;
     assert_eq!((done.status, done.header("location")), (303, "/account?changed=1"), "{}", done.text);
     assert!(web.get("/account?changed=1").await.text.contains("have ended"));
-    assert_eq!(other.get("/").await.status, 303, "the other session has ended");
+    assert_eq!(other.get("/").await.status, 303, "the other session should have ended");
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     while file.exists() {
-        assert!(tokio::time::Instant::now() < deadline, "the file of the first password");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the initial password file to be removed");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let sign_in = async |web: &mut Web, password: &str| {
@@ -164,22 +164,22 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
     };
     assert_eq!((sign_in(&mut other, &first).await, sign_in(&mut other, "correct-horse").await), (401, 303));
 
-    // Programs, with the same rules.
+    // The same rules apply to the API.
     let session: serde_json::Value = serde_json::from_str(&other.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap().to_owned();
     let body = json!({"current": "correct-horse", "new": "battery-staple"}).to_string();
     assert_eq!(other.send("POST", "/api/v1/password", &body, &[("x-csrf-token", &csrf)]).await.status, 200);
-    assert_eq!(web.get("/").await.status, 303, "the other session has ended");
+    assert_eq!(web.get("/").await.status, 303, "the other session should have ended");
 
-    // Who lost it: on the machine, and only there.
+    // A lost password can be reset only through the local socket.
     let reset = "/api/v1/users/admin/password";
     assert_eq!(other.send("POST", reset, "{}", &[("x-csrf-token", &csrf)]).await.status, 404);
     let (status, text) = node::ask(&world.api(), "POST", reset, "{}").await;
     let given: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!((status, &given["user"]), (200, &json!("admin")), "{text}");
-    assert_eq!(other.get("/").await.status, 303, "all sessions have ended");
+    assert_eq!(other.get("/").await.status, 303, "all sessions should have ended");
     assert_eq!(sign_in(&mut other, given["password"].as_str().unwrap()).await, 303);
-    assert_eq!(other.get("/").await.header("location"), "/account", "it must be changed, too");
+    assert_eq!(other.get("/").await.header("location"), "/account", "a generated password must be changed after a reset as well");
     for (path, body, status) in [
         (reset, r#"{"password":"short"}"#, 400),
         ("/api/v1/users/nobody/password", "{}", 404),
@@ -188,7 +188,7 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
         assert_eq!(node::ask(&world.api(), "POST", path, body).await.0, status, "{path} {body}");
     }
     assert_eq!(sign_in(&mut other, "long+enough+for+all").await, 303);
-    assert_eq!(other.get("/").await.status, 200, "one that a person gave stands");
+    assert_eq!(other.get("/").await.status, 200, "a password chosen by an operator should not require a change");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -240,11 +240,11 @@ async fn every_page_says_how_it_stands() {
         let page = web.get(path).await;
         assert_eq!(page.status, 200, "{path}: {}", page.text);
         for part in parts {
-            assert!(page.text.contains(part), "{path}: no {part:?} in\n{}", page.text);
+            assert!(page.text.contains(part), "{path}: {part:?} not found in\n{}", page.text);
         }
-        assert!(!page.text.contains(" style="), "{path}: inline style");
+        assert!(!page.text.contains(" style="), "{path} contains an inline style");
     }
-    assert!(!web.get("/agents?q=%25").await.text.contains("db-001"), "a search text is no pattern");
+    assert!(!web.get("/agents?q=%25").await.text.contains("db-001"), "search text must not be treated as a pattern");
     for (path, status) in
         [("/agents/nobody", 404), ("/modules/x", 404), ("/modules/77777", 404), ("/nowhere", 404)]
     {
@@ -254,13 +254,14 @@ async fn every_page_says_how_it_stands() {
     let part = web.send("GET", "/", "", &[("x-live", "1")]).await;
     assert!(part.text.starts_with("<div id=\"live\""), "{}", &part.text[..80]);
 
-    // A name from outside is text, never markup.
+    // Untrusted names are escaped, never rendered as markup.
     let evil = "UPDATE tagent SET alias='<script>x</script>' WHERE id_agent=1";
     world.db.execute(evil).await.unwrap();
     let page = web.get("/agents?q=script").await;
     assert!(page.text.contains("&lt;script&gt;") && !page.text.contains("<script>x"));
 
-    // Without a lease: read-only, said on every page. The cluster page needs no database at all.
+    // Without a lease, every page shows that the console is read-only. The cluster page does not need the
+    // database at all.
     *world.lease.lock().unwrap() = false;
     web.until("/", "Read-only.").await;
     *world.status.lock().unwrap() =
@@ -268,7 +269,7 @@ async fn every_page_says_how_it_stands() {
     web.until("/cluster", "no cluster").await;
 }
 
-/// The bar: p95 of the server's time at 100,000 modules.
+/// Measures the server-side response time with 100,000 modules. The performance target applies to the p95.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_are_quick_with_a_hundred_thousand_modules() {
     let world = World::start().await;
@@ -294,7 +295,7 @@ async fn pages_are_quick_with_a_hundred_thousand_modules() {
         took.sort_by(f64::total_cmp);
         let (p50, p95) = (took[30], took[57]);
         println!("100,000 modules: {path}: p50 {p50} ms, p95 {p95} ms");
-        // The median, because a test machine stalls; the printed numbers are the measurement.
+        // Assert on the median, because test machines stall. The printed numbers are the actual measurement.
         assert!(p50 <= 400.0, "{path}: p50 {p50} ms");
     }
 }

@@ -1,4 +1,4 @@
-//! The past of a module: its points for programs, and its graph for people.
+//! Tests for a module's history: the time series API and the graph page.
 
 use crate::support::node::World;
 use crate::support::web::Web;
@@ -6,7 +6,8 @@ use serde_json::Value;
 
 const DAY: i64 = 86_400;
 
-/// Module 20 with a value every hour of the last 40 days, the number of the hour; and what happened to it.
+/// Starts a console in which module 20 has one sample per hour for the last 40 days, with values that cycle
+/// from 0 to 23. Also returns the current time.
 async fn with_a_past() -> (World, i64) {
     let world = World::start().await;
     crate::support::fill::fill(&world, 1).await;
@@ -24,7 +25,7 @@ async fn programs_read_the_past_in_points() {
     let mut web = Web::signed_in(&world).await;
     let path = |part: String| format!("/api/v1/modules/20/data?{part}");
 
-    // 960 values are more than 150 points: each has several.
+    // 960 samples exceed the 150 points, so each point aggregates several samples.
     let month = web.get(&path(format!("from={}&to={now}", now - 40 * DAY))).await;
     let month: Value = serde_json::from_str(&month.text).unwrap();
     let points = month["points"].as_array().unwrap();
@@ -39,12 +40,13 @@ async fn programs_read_the_past_in_points() {
             .iter()
             .all(|p| p["min"].as_f64() < p["mean"].as_f64() && p["mean"].as_f64() < p["max"].as_f64())
     );
-    // As many as the setting says.
+    // The `graph_res` setting determines the number of points.
     world.db.execute("INSERT INTO tconfig (token, value) VALUES ('graph_res', '1')").await.unwrap();
     let month = web.get(&path(format!("from={}&to={now}", now - 40 * DAY))).await.text;
     assert_eq!(month.matches("\"mean\"").count(), 50);
 
-    // A few are the stored ones, here as a table. The value from before is carried in.
+    // A short range returns the stored samples, here as CSV. The last value before the range is carried
+    // forward into it.
     let csv = web.get(&path(format!("from={}&to={now}&format=csv", now - 7000))).await;
     assert_eq!(csv.header("content-type"), "text/csv; charset=utf-8");
     assert_eq!(csv.header("content-disposition"), "attachment; filename=\"module-20.csv\"");
@@ -74,7 +76,7 @@ async fn programs_read_the_past_in_points() {
     assert_eq!(Web::open(&world).await.get("/api/v1/modules/20/data").await.status, 401);
 }
 
-/// Prints how long the server takes: docs/measurements.md.
+/// Prints the server-side response times that are recorded in `docs/measurements.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_year_of_samples_is_answered_quickly() {
     let (world, now) = with_a_past().await;
@@ -94,7 +96,7 @@ async fn a_year_of_samples_is_answered_quickly() {
         }
         took.sort_by(f64::total_cmp);
         println!("a year of 105,120 samples: {path}: p50 {} ms, p95 {} ms", took[7], took[13]);
-        // Wide, because a test machine stalls; the printed number is the measurement.
+        // The limit is generous because test machines stall. The printed number is the actual measurement.
         assert!(took[7] <= 5000.0, "{path}: {took:?}");
     }
 }
@@ -120,13 +122,13 @@ async fn people_see_the_past_with_all_that_they_choose() {
         "Values as a table",
         "href=\"?span=157680000\"",
     ] {
-        assert!(plain.contains(part), "no {part} in {plain}");
+        assert!(plain.contains(part), "{part} not found in {plain}");
     }
     assert!(
         !plain.contains("class=\"p95\"") && !plain.contains("curve before") && !plain.contains(" style=")
     );
 
-    // Everything at once; each link says all of it.
+    // All options at once. Every link preserves all of them.
     let whole = "p95=on&before=on&with=21";
     let page = web.get(&format!("/modules/20?span=86400&marks=off&{whole}")).await.text;
     for part in [
@@ -137,13 +139,13 @@ async fn people_see_the_past_with_all_that_they_choose() {
         "Memory used of",
         "95 % of the time at most 22",
     ] {
-        assert!(page.contains(part), "no {part} in {page}");
+        assert!(page.contains(part), "{part} not found in {page}");
     }
     assert!(!page.contains("id=\"happened\""));
     for link in ["?span=3600&amp;marks=off&amp;", "graph.svg?span=86400&amp;marks=off&amp;"] {
-        assert!(page.contains(&format!("{link}{}", whole.replace('&', "&amp;"))), "no {link} in {page}");
+        assert!(page.contains(&format!("{link}{}", whole.replace('&', "&amp;"))), "{link} not found in {page}");
     }
-    // A time as a browser's field sends it, with another module.
+    // A time range in the format of a browser's date-time input, with an additional module.
     let day = web.get("/modules/20?from=2026-01-01T00%3A00&to=2026-01-02T00%3A00&with=&add=21").await;
     assert!(day.status == 200 && day.text.contains("?from=1767225600&amp;to=1767312000"), "{}", day.text);
 
@@ -195,7 +197,7 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
             }
         }
     }
-    // Opened, as people would who look for another time.
+    // Expand the form for choosing a custom time range.
     driver.run("document.querySelector('#other-time').scrollIntoView({ block: 'center' })").await;
     driver.click("#other-time summary").await;
     driver.screenshot("390-other-time").await;
@@ -203,7 +205,8 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
     driver.screenshot("1440-other-time").await;
     driver.go(&format!("{base}/modules/20?span=604800&p95=on")).await;
     driver.wait_text("Times are UTC").await;
-    // The size of what is saved, and how many colours it has: a blank one has one, one without its style has two or three.
+    // Returns the type, width and color count of the saved image. A blank image has one color, and an
+    // unstyled one has two or three.
     let save = "const done = arguments[arguments.length - 1], make = URL.createObjectURL; URL.createObjectURL = (file) => { \
         createImageBitmap(file).then((picture) => { const canvas = document.createElement('canvas'); canvas.width = picture.width; \
         canvas.height = picture.height; const to = canvas.getContext('2d'); to.drawImage(picture, 0, 0); const colours = new Set(new \
@@ -216,15 +219,15 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
         const at = (kind, x) => svg.dispatchEvent(new PointerEvent(kind, { clientX: r.left + r.width * x, clientY: r.top + 50, pointerId: 1 })); \
         at('pointerdown', .25); at('pointermove', .5); const read = document.querySelector('.read').textContent; at('pointerup', .5); return read";
     let read = driver.run(drag).await;
-    assert!(read.as_str().unwrap().contains('%'), "the value under the pointer: {read}");
+    assert!(read.as_str().unwrap().contains('%'), "the readout should show the value under the pointer: {read}");
     driver
-        .until("a shorter time", std::time::Duration::from_secs(9), "return location.search", |search| {
+        .until("the graph zooms to a shorter time range", std::time::Duration::from_secs(9), "return location.search", |search| {
             search
                 .as_str()
                 .is_some_and(|s| s.contains("p95=on") && s.contains("from=") && !s.contains("span="))
         })
         .await;
     driver.wait_text("Times are UTC").await;
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser complains (content security?)");
+    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (check the content security policy)");
     driver.end().await;
 }

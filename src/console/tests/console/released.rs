@@ -1,10 +1,10 @@
-//! Routes that a release had stay.
+//! Compatibility test: every route of an earlier release must still exist.
 
 use crate::support::node::World;
 use crate::support::web::Web;
 use std::collections::BTreeSet;
 
-/// Who asks with a method that a route does not have is told those that it has, and changes nothing.
+/// Probes each route with an unsupported method, which lists the allowed methods and changes nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn routes_stay() {
     let world = World::start().await;
@@ -13,10 +13,11 @@ async fn routes_stay() {
     let (mut asked, mut gone) = (BTreeSet::new(), Vec::new());
     for line in released.lines() {
         let (method, path) = line.split_once(' ').unwrap();
-        // Of a part in braces any word will do.
+        // Any value works for a path parameter.
         let asks = path.split('/').map(|part| if part.starts_with('{') { "1" } else { part });
         let asks = asks.collect::<Vec<_>>().join("/");
-        // On the local socket alone, whose client here sees no headers: 405 says that the path is there.
+        // This route exists only on the local socket, and the test client for that socket does not return
+        // headers. A 405 status shows that the path exists.
         let local = path == "/api/v1/users/{name}/password";
         let allowed = if local {
             let (status, _) = crate::support::node::ask(&world.api(), "OPTIONS", &asks, "").await;
@@ -32,6 +33,6 @@ async fn routes_stay() {
         }
         asked.insert(line);
     }
-    assert!(asked.len() > 50, "only {} routes were asked for", asked.len());
-    assert!(gone.is_empty(), "released, and gone:\n{}", gone.join("\n"));
+    assert!(asked.len() > 50, "only {} routes were checked", asked.len());
+    assert!(gone.is_empty(), "released routes are missing:\n{}", gone.join("\n"));
 }

@@ -1,4 +1,4 @@
-//! A node, a browser and a client for the tests.
+//! Test support: a mock node, a browser driver and an HTTP client.
 
 pub(crate) mod driver;
 pub(crate) mod fill;

@@ -1,9 +1,11 @@
-//! Layouts of the table of samples against each other: 5,000 agents, 100,000 modules, 30 million rows, a pool of 1 GiB.
+//! Benchmark that compares layouts of the sample table with 5,000 agents, 100,000 modules, 30 million rows
+//! and a 1 GiB buffer pool.
 //!
-//! `cargo run --release -p elpis-store --example schema_bench [-- LAYOUT ..]`, as root, half an hour, 8 GB of disk
-//! under `BENCH_DIR` (`/var/tmp`). Statements are the product's own: the layouts differ in keys and partitions only.
-//! `ROWS_M=3` loads 3 million rows instead. Results: `docs/decisions/0007-layout-of-samples.md`.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::large_futures)] // a tool for developers
+//! Run `cargo run --release -p elpis-store --example schema_bench [-- LAYOUT ..]` as root. It takes half an
+//! hour and 8 GB of disk space under `BENCH_DIR` (default `/var/tmp`). It runs the product's own statements,
+//! because the layouts differ only in keys and partitions. `ROWS_M=3` loads 3 million rows instead. The
+//! results are in `docs/decisions/0007-layout-of-samples.md`.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::large_futures)] // a developer tool may panic
 
 mod server;
 
@@ -19,18 +21,19 @@ use std::time::{Duration, Instant};
 
 const AGENTS: usize = 5_000;
 const MODULES: usize = 20;
-/// Days of samples, and the seconds between two of a busy module: one in ten is busy, the others store one a day.
+/// Days of samples to load. One module in ten is busy and stores a sample every `SAMPLE_INTERVAL_S` seconds;
+/// the others store one per day.
 const DAYS: i64 = 30;
 const STEP: i64 = 960;
 const DAY: i64 = 86_400;
-/// 2026-11-25T00:00:00Z: the rows end here.
+/// End of the generated samples: 2026-11-25T00:00:00Z.
 const NOW: i64 = 1_795_564_800;
 
 const COLUMNS: &str = "id_agent_module INT UNSIGNED NOT NULL, utimestamp BIGINT NOT NULL, \
     n SMALLINT UNSIGNED NOT NULL DEFAULT 0, data DOUBLE NOT NULL";
 const BY_MODULE: &str = "PRIMARY KEY (id_agent_module, utimestamp, n)";
 
-/// Name, further column, keys, seconds of a partition (0 = none).
+/// Layouts as (name, extra column, keys, partition span in seconds). A span of 0 means no partitions.
 const LAYOUTS: &[(&str, &str, &str, i64)] = &[
     ("clustered-monthly", "", BY_MODULE, 30 * DAY),
     ("clustered-daily", "", BY_MODULE, DAY),
@@ -49,7 +52,7 @@ const LAYOUTS: &[(&str, &str, &str, i64)] = &[
     ),
 ];
 
-/// The modules as made: data modules first, then checks; with ids.
+/// IDs of the created agents and their modules, with the server that handles each agent.
 struct World {
     agents: Vec<(AgentId, ServerKind, Vec<ModuleId>)>,
 }
@@ -74,7 +77,7 @@ async fn say(conn: &mut MySqlConnection, sql: String) -> Duration {
     begin.elapsed()
 }
 
-/// Every fifth agent has network checks, the others take files.
+/// Creates the agents. Every fifth agent has network checks, and the others send reports.
 async fn make_world(store: &Store) -> World {
     let w = writer("n1/console");
     let mut agents = Vec::with_capacity(AGENTS);
@@ -124,7 +127,8 @@ async fn make_table(conn: &mut MySqlConnection, (_, column, keys, span): (&str, 
     say(conn, format!("CREATE TABLE tagent_data ({column}{COLUMNS}, {keys}) ENGINE=InnoDB{by}")).await;
 }
 
-/// Rows in the order in which they come to be, 1,000 a transaction, two connections. Returns rows and time.
+/// Inserts rows in chronological order, 1,000 per transaction, over two connections. Returns the row count
+/// and the elapsed time.
 async fn load(server: &Server, world: &World, rows: u64) -> (u64, Duration) {
     let modules: Vec<ModuleId> = world.agents.iter().flat_map(|a| a.2.iter().copied()).collect();
     let begin = Instant::now();
@@ -178,8 +182,8 @@ async fn load(server: &Server, world: &World, rows: u64) -> (u64, Duration) {
     (made, begin.elapsed())
 }
 
-/// Reports of 50 agents a batch through [`Store::commit`], two connections; of each agent `changed` modules have changed.
-/// Values a second, and commit times at p50 and p99.
+/// Commits batches of 50 agents' reports through [`Store::commit`] over two connections. In each report,
+/// `changed` modules have a new value. Returns the values per second and the p50 and p99 commit times.
 async fn insert(
     store: &Store,
     world: &Arc<World>,
@@ -197,7 +201,8 @@ async fn insert(
             let w = writer(if half == 0 { "n1/data-server" } else { "n2/data-server" });
             let (mut values, mut times) = (0usize, Vec::new());
             for round in 0.. {
-                // One instant a round, as the agents' clocks go on; another second for every run.
+                // All reports of a round share one timestamp, which advances like the agents' clocks. Each
+                // run uses a different offset.
                 let at = NOW + run * 7 + round * 300;
                 for (number, agents) in ours.chunks(50).enumerate() {
                     if begin.elapsed() > lasts {
@@ -242,7 +247,7 @@ fn reports(
         let mut seen = Seen::default();
         for (position, module) in modules.iter().enumerate() {
             seen.set(*kind, u16::try_from(position).unwrap(), at + 1, at);
-            // Others in each round, as in life.
+            // Different modules change in each round, as in production.
             if (position + usize::try_from(at / 300).unwrap()) % MODULES < changed {
                 batch.rows.push(Row {
                     module: *module,
@@ -265,7 +270,7 @@ fn reports(
     batch
 }
 
-/// p50 and p95 of something asked of many modules.
+/// Runs the queries one after another and prints their p50 and p95 latency.
 async fn each<F: Future<Output = usize>>(what: &str, items: impl Iterator<Item = F>) {
     let (mut times, mut rows) = (Vec::new(), 0);
     for item in items {
@@ -285,7 +290,7 @@ async fn reads(server: &mut Server, world: &World) {
         }
         let store = connect(server).await;
         let store = &store;
-        // The first read of a restarted server opens tables.
+        // Warm up: the first read after a restart has to open tables.
         store.settings().await.unwrap();
         let busy: Vec<Module> = world
             .agents
@@ -297,7 +302,7 @@ async fn reads(server: &mut Server, world: &World) {
                 Module { id: modules[0], ..base }
             })
             .collect();
-        for (what, days) in [("graph of a day", 1), ("graph of 30 days", 30)] {
+        for (what, days) in [("1-day graph", 1), ("30-day graph", 30)] {
             let graph = |m: Module| async move {
                 store.samples(&m, NOW - days * DAY, NOW, 50_000).await.unwrap().rows.len()
             };
@@ -305,7 +310,7 @@ async fn reads(server: &mut Server, world: &World) {
         }
         let third: Vec<u16> = (0..4096).filter(|s| s % 3 == 0).collect();
         let take = async { store.load_shards(&third).await.unwrap().iter().map(|a| a.modules.len()).sum() };
-        each(&format!("{temperature}: takeover of a third"), std::iter::once(take)).await;
+        each(&format!("{temperature}: takeover of 1/3 of the shards"), std::iter::once(take)).await;
         let often = || 0..10;
         each(
             &format!("{temperature}: overview"),
@@ -337,7 +342,8 @@ async fn reads(server: &mut Server, world: &World) {
     }
 }
 
-/// What it takes to be rid of the oldest day, or, where that is the unit, of the oldest partition.
+/// Measures how long it takes to delete the oldest day, or the oldest partition if that is the layout's unit
+/// of deletion.
 async fn purge(server: &Server, (name, _, _, span): (&str, &str, &str, i64)) {
     let mut conn = bare(server).await;
     let first = NOW - DAYS * DAY;
@@ -346,7 +352,7 @@ async fn purge(server: &Server, (name, _, _, span): (&str, &str, &str, i64)) {
         println!("  purge: partition of {} days dropped           {took:.2?}", span / DAY);
     } else {
         let took = say(&mut conn, format!("DELETE FROM tagent_data WHERE utimestamp<{}", first + DAY)).await;
-        println!("  purge: a day by DELETE, one statement         {took:.2?} ({name})");
+        println!("  purge: one day with a single DELETE           {took:.2?} ({name})");
         let took = say(&mut conn, format!("ALTER TABLE tagent_data DROP PARTITION p{}", first + span)).await;
         println!("  purge: partition of {} days dropped          {took:.2?}", span / DAY);
     }
@@ -368,7 +374,7 @@ async fn main() {
     let owned: std::collections::BTreeSet<u16> =
         (0..AGENTS).map(|n| Shard::of_agent(&format!("agent-{n:05}")).number()).collect();
     println!(
-        "{AGENTS} agents, {} modules in {} shards made in {:.1?}",
+        "created {AGENTS} agents and {} modules in {} shards in {:.1?}",
         AGENTS * MODULES,
         owned.len(),
         begin.elapsed()
@@ -383,9 +389,9 @@ async fn main() {
         let before = server.cpu_us();
         let (made, took) = load(&server, &world, rows).await;
         let (rate, cpu) = (made as f64 / took.as_secs_f64(), (server.cpu_us() - before) / made as f64);
-        println!("  load: {made} rows in {took:.1?}, {rate:.0} rows/s, {cpu:.1} us of CPU a row");
+        println!("  load: {made} rows in {took:.1?}, {rate:.0} rows/s, {cpu:.1} us CPU per row");
         let mib = server.table_mib("tagent_data");
-        println!("  on disk: {mib} MiB, {:.1} bytes a row", (mib << 20) as f64 / made as f64);
+        println!("  on disk: {mib} MiB, {:.1} bytes per row", (mib << 20) as f64 / made as f64);
         for (run, changed, seconds) in [(1, 2, 30), (2, MODULES, 60)] {
             let store = connect(&server).await;
             let before = server.cpu_us();
@@ -393,7 +399,8 @@ async fn main() {
             let cpu = (server.cpu_us() - before) / (rate * seconds as f64);
             let share = changed * 100 / MODULES;
             println!(
-                "  insert, {share:>3} % changed: {rate:.0} values/s, {cpu:.1} us a value, commit p50 {p50:.1?} p99 {p99:.1?}"
+                "  insert, {share:>3} % changed: {rate:.0} values/s, {cpu:.1} us per value, commit p50 \
+                 {p50:.1?} p99 {p99:.1?}"
             );
         }
         reads(&mut server, &world).await;

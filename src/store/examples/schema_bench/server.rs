@@ -1,4 +1,5 @@
-//! A private MariaDB with durable settings and a pool of 1 GiB; ended and removed when dropped.
+//! Private MariaDB server with durable settings and a 1 GiB buffer pool. It is stopped and its files are
+//! removed on drop.
 
 use elpis_store::testdb::LASTING;
 use elpis_store::{Endpoint, Secret};
@@ -6,7 +7,8 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// What a restart with an empty pool needs beside [`LASTING`].
+/// Options in addition to [`DURABLE_SETTINGS`], including those that keep the buffer pool empty after a
+/// restart.
 const SETTINGS: &[&str] = &[
     "--innodb-buffer-pool-dump-at-shutdown=0",
     "--innodb-buffer-pool-load-at-startup=0",
@@ -21,7 +23,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// In a new folder under `place`.
+    /// Starts a server in a new directory under `base_dir`.
     pub(crate) fn start(place: &str) -> Server {
         let dir = tempfile::Builder::new().prefix("elpis-schema-bench").tempdir_in(place).unwrap().keep();
         let installed = Command::new("mariadb-install-db")
@@ -35,7 +37,7 @@ impl Server {
         Server { dir, child }
     }
 
-    /// Stops in order and starts again: nothing is in the pool.
+    /// Shuts the server down cleanly and starts it again with an empty buffer pool.
     pub(crate) fn restart(&mut self) {
         self.stop();
         self.child = spawn(&self.dir);
@@ -55,7 +57,7 @@ impl Server {
         }
     }
 
-    /// Microseconds of CPU that the server has used.
+    /// Returns the CPU time that the server has used, in microseconds.
     pub(crate) fn cpu_us(&self) -> f64 {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
         let fields: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
@@ -63,7 +65,7 @@ impl Server {
         (fields[11].parse::<f64>().unwrap() + fields[12].parse::<f64>().unwrap()) * 10_000.0
     }
 
-    /// MiB on disk of a table, all its partitions.
+    /// Returns the on-disk size of a table, including all partitions, in MiB.
     pub(crate) fn table_mib(&self, table: &str) -> u64 {
         let files = std::fs::read_dir(self.dir.join("data/bench")).unwrap().filter_map(Result::ok);
         let ours = files.filter(|file| {
@@ -96,7 +98,7 @@ fn spawn(dir: &std::path::Path) -> Child {
         .unwrap();
     let begin = Instant::now();
     while std::os::unix::net::UnixStream::connect(dir.join("s")).is_err() {
-        assert!(begin.elapsed() < Duration::from_secs(60), "mariadbd does not start; see {}", dir.display());
+        assert!(begin.elapsed() < Duration::from_secs(60), "mariadbd did not start; see the log in {}", dir.display());
         std::thread::sleep(Duration::from_millis(20));
     }
     child

@@ -1,5 +1,5 @@
-//! Accounts of nodes and roles against a real MariaDB: what a role runs is allowed, nothing else is, and who
-//! administers learns what is missing.
+//! Tests for the per-node, per-role database accounts against a real MariaDB. Each role may run its own
+//! statements and nothing else, and errors tell the administrator which privilege is missing.
 
 use elpis_monitor::*;
 use elpis_store::testdb::{TestDb, role};
@@ -15,7 +15,7 @@ const DENIED: &str = "denied";
 fn account(db: &TestDb, role: AccessRole) -> Account {
     let database = name(db);
     let word = format!("{role:?}").to_lowercase();
-    // The tests of this file share a server.
+    // The tests in this file share one server, so the user name includes the database name.
     Account {
         user: format!("elpis-{database}-2-{word}"),
         role,
@@ -56,11 +56,11 @@ fn writer(name: &str) -> Writer {
     Writer { name: name.to_owned(), session: 1, incarnation: 1 }
 }
 
-/// Which of these statements the server refuses to this account.
+/// Returns the statements that the server denies to the connection's account.
 async fn refused(conn: &mut MySqlConnection, statements: &[(String, String)]) -> Vec<String> {
     let mut refused = Vec::new();
     for (name, sql) in statements {
-        // Prepared anew each time, so that privileges are looked at each time.
+        // Prepare each statement again every time, so that the server rechecks the privileges.
         if let Err(error) = conn.prepare(AssertSqlSafe(sql.clone()).into_sql_str()).await {
             refused.push(format!("{name}: {error}"));
         }
@@ -90,10 +90,11 @@ async fn every_statement_of_a_role_is_allowed_and_none_of_its_privileges_is_idle
             conn.close().await.unwrap();
             db.execute(&change("GRANT", "TO")).await.unwrap();
         }
-        // Partitions are no prepared statement: `the_purge_runs_under_the_worker_s_account` needs them.
+        // Partition changes are not among the prepared statements. `purge_runs_under_the_worker_account`
+        // covers these privileges.
         let partitions = [("tagent_data", "ALTER"), ("tagent_data", "CREATE"), ("tagent_data", "DROP")];
         idle.retain(|privilege| !partitions.contains(privilege));
-        assert_eq!(idle, [], "{role_of:?} has privileges that nothing needs");
+        assert_eq!(idle, [], "{role_of:?} has unused privileges");
     }
 }
 
@@ -179,7 +180,7 @@ async fn the_work_of_each_role_runs_under_its_account() {
     s.register(&w).await.unwrap();
     let user =
         User { name: "admin".into(), full_name: String::new(), password: Secret::new("p"), is_admin: true };
-    // A reader may be made before the console makes the administrator.
+    // A viewer may be created before the console creates the administrator.
     let reader = AddUser(User { name: "anna".into(), is_admin: false, ..user.clone() });
     s.ordered(&w, &reader, NOW).await.unwrap();
     assert!(!s.has_users().await.unwrap());
@@ -196,7 +197,7 @@ async fn the_work_of_each_role_runs_under_its_account() {
     s.ordered(&w, &password("admin", Some([7; 32])), NOW).await.unwrap();
     assert_eq!(s.user("admin").await.unwrap().unwrap().password.expose(), "q");
     let there = (s.session(&[7; 32], NOW).await.unwrap(), s.session(&[8; 32], NOW).await.unwrap());
-    assert!(there.0.is_some() && there.1.is_none(), "all but one have ended: {there:?}");
+    assert!(there.0.is_some() && there.1.is_none(), "all sessions but one should have ended: {there:?}");
     let old = s.open_session(&w, &Session { token: [9; 32], ..other.clone() }, &Secret::new("p")).await;
     assert!(matches!(old, Err(CommitError::NotDone(StoreError::NotFound(_)))), "{old:?}");
     let nobody = s.ordered(&w, &password("nobody", None), NOW).await;
@@ -250,7 +251,7 @@ async fn the_purge_runs_under_the_worker_s_account() {
     let store = store(&db, &account).await;
     let job = Writer::of_job("purge", 1);
     store.take_job(&job, "Deletes", "n1").await.unwrap();
-    // A year on: months are made ahead, and all those of today are dropped.
+    // One year later, the purge creates future partitions and drops all the current ones.
     store.purge(&job, NOW).await.unwrap();
     let purged = store.purge(&job, NOW + 365 * 86_400).await.unwrap();
     assert!(purged.months >= 3, "{purged:?}");
@@ -273,7 +274,7 @@ async fn making_twice_changes_nothing_and_dropping_twice_is_one() {
     let grants = format!("SHOW GRANTS FOR '{}'@'localhost'", account.user);
     let granted = async || {
         let mut rows = db.rows(&grants).await.unwrap();
-        rows.sort_unstable(); // the server lists them in no order
+        rows.sort_unstable(); // the server lists grants in no particular order
         rows
     };
     let before = granted().await;
@@ -286,7 +287,7 @@ async fn making_twice_changes_nothing_and_dropping_twice_is_one() {
     conn.execute("SELECT COUNT(*) FROM tuser").await.unwrap();
     assert!(connect(&db, &account.user, "another").await.is_err());
 
-    // Another password: standing connections go on, new ones need it.
+    // After a password change, existing connections keep working and new ones need the new password.
     let other = Account { password: Secret::new("another"), ..account.clone() };
     provide_access(&admin, &[other], &[]).await.unwrap();
     conn.execute("SELECT COUNT(*) FROM tuser").await.unwrap();
@@ -308,14 +309,15 @@ async fn an_account_of_an_older_program_gets_what_it_lacks() {
         .unwrap();
     let mut conn = connect(&db, &user, account.password.expose()).await.unwrap();
     conn.execute("SELECT COUNT(*) FROM tagent_info").await.unwrap_err();
-    // By an account that sees nobody's privileges, as the nodes' own database has one.
+    // Use an administration account that cannot see other users' privileges, like the one in the cluster's
+    // built-in database.
     let admin = Endpoint { user: format!("a_{database}"), password: Secret::new("x"), ..db.endpoint() };
     db.execute(&format!("CREATE USER 'a_{database}'@'localhost' IDENTIFIED BY 'x'")).await.unwrap();
     db.execute(&format!("GRANT ALL ON `{database}`.* TO 'a_{database}'@'localhost' WITH GRANT OPTION"))
         .await
         .unwrap();
     db.execute(&format!("GRANT CREATE USER ON *.* TO 'a_{database}'@'localhost'")).await.unwrap();
-    // The role of the other one came with the newer program.
+    // The worker role was introduced by the newer version.
     let worker = self::account(&db, AccessRole::Worker);
     let other_password = Account { password: Secret::new("not taken"), ..account.clone() };
     let standing = [other_password, worker.clone()];
@@ -325,7 +327,7 @@ async fn an_account_of_an_older_program_gets_what_it_lacks() {
     let mut conn_of_worker = connect(&db, &worker.user, worker.password.expose()).await.unwrap();
     conn_of_worker.execute("SELECT COUNT(*) FROM tjob").await.unwrap();
     conn.execute("DELETE FROM tagent_data WHERE id_agent_module=1").await.unwrap();
-    // Done is done.
+    // Repeating the upgrade changes nothing, because the database records that it has been done.
     db.execute(&format!("REVOKE ALL ON `{database}`.tagent_info FROM '{user}'@'localhost'")).await.unwrap();
     complete_access(&admin, &standing).await.unwrap();
     conn.execute("SELECT COUNT(*) FROM tagent_info").await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Creating and loading agents, and the view that must agree with what is loaded.
+//! Tests for creating and loading agents, and for the SQL view, which must match the loaded state.
 
 use elpis_monitor::*;
 use elpis_store::testdb::TestDb;
@@ -126,7 +126,7 @@ async fn what_is_created_is_loaded_and_creating_again_changes_nothing() {
     assert!(matches!(long, Err(CommitError::NotDone(StoreError::Invalid(_)))));
 }
 
-/// A store, and how many transactions it has begun to commit.
+/// Returns a store, and a function that returns the number of commits attempted since its previous call.
 async fn counted(db: &TestDb) -> (Store, impl Fn() -> u64) {
     let commits = Arc::new(AtomicU64::new(0));
     let count = commits.clone();
@@ -160,7 +160,7 @@ async fn many_are_made_in_one_transaction_and_what_cannot_be_spoils_no_other() {
     assert_eq!(count("SELECT COUNT(*) FROM tevent WHERE event_type='new_agent'").await, "300");
     assert_eq!(count("SELECT COUNT(*), COUNT(DISTINCT id) FROM tchange").await, "600|300");
 
-    // As a column too short for a name would do.
+    // Simulate a column that is too short for a name.
     let refuse = "CREATE TRIGGER refuse BEFORE INSERT ON tagent FOR EACH ROW \
         IF NEW.name='poison' THEN SIGNAL SQLSTATE '22001' SET MESSAGE_TEXT='too long'; END IF";
     db.execute(refuse).await.unwrap();
@@ -180,7 +180,7 @@ async fn many_are_made_in_one_transaction_and_what_cannot_be_spoils_no_other() {
     assert!(refused.is_for_good() && refused.to_string().contains("too long"), "{refused}");
     let Ok(Made::Modules(AgentId(1), modules)) = &made[42] else { panic!("{:?}", made[42]) };
     assert_eq!(modules.iter().map(|module| module.position).collect::<Vec<_>>(), [2, 0]);
-    // 94 of the loop, and one under two names that the database takes for the same.
+    // The 94 unmodified entries, plus one agent listed under two names that the database treats as equal.
     assert_eq!(count("SELECT COUNT(*), SUM(notinit_count) FROM tagent_count").await, "395|791");
     assert_eq!(count("SELECT COUNT(*) FROM tevent WHERE event_type='new_agent'").await, "395");
     assert_eq!(count("SELECT COUNT(*) FROM tagent a JOIN tagent_count USING (id_agent)").await, "395");
@@ -219,12 +219,12 @@ async fn the_view_and_the_loader_agree_after_stored_unchanged_and_failed_samples
     }
 }
 
-/// Whoever reads the state of a module sees it as it is: the loader, the pages, and readers of SQL.
+/// Asserts that the loader, the page queries and the SQL view all return `state` for the module.
 async fn agree(db: &TestDb, store: &Store, module: &Module, state: &ModuleState) {
     let loaded = store.load_agents(&[module.agent]).await.unwrap().remove(0);
     let found = loaded.modules.iter().find(|(one, _)| one.id == module.id).unwrap();
-    assert_eq!(&found.1, state, "as loaded");
-    assert_eq!(&store.module(module.id).await.unwrap().unwrap().state, state, "as shown");
+    assert_eq!(&found.1, state, "state returned by the loader");
+    assert_eq!(&store.module(module.id).await.unwrap().unwrap().state, state, "state returned to pages");
     let sql = format!(
         "SELECT data, status, utimestamp, COALESCE(UNIX_TIMESTAMP(timestamp), 0), last_execution_try, last_slot, \
          running_by, UNIX_TIMESTAMP(last_try) FROM tagent_status WHERE id_agent_module={}",
@@ -234,7 +234,7 @@ async fn agree(db: &TestDb, store: &Store, module: &Module, state: &ModuleState)
     let status = state.status as u8;
     let expected =
         format!("{data}|{status}|{utimestamp}|{timestamp}|{last_execution_try}|{last_slot}|n1|{last_try}");
-    assert_eq!(db.rows(&sql).await.unwrap(), [expected], "in the view");
+    assert_eq!(db.rows(&sql).await.unwrap(), [expected], "state in the SQL view");
 }
 
 #[tokio::test]
@@ -254,8 +254,8 @@ async fn a_value_in_the_row_of_its_agent_is_found_by_everybody() {
     let mut seen = loaded.seen.clone();
     let settings = store.settings().await.unwrap();
     let own = format!("SELECT data FROM tmodule_state WHERE id_agent_module={}", module.id);
-    // (time, value, whether every program knows of such rows, what the module's own row says then).
-    // The sample after a change of state still changes a counter.
+    // (time, value, whether all nodes support values in the agent's row, expected value in the module's own
+    // row). The first sample after a status change still updates a counter.
     let samples = [
         (1000, "1", true, "1.00000"),
         (1060, "2.5", true, "2.50000"),
@@ -293,7 +293,7 @@ async fn a_value_in_the_row_of_its_agent_is_found_by_everybody() {
         agree(&db, &store, &module, &state).await;
         assert_eq!(db.rows(&own).await.unwrap(), [row], "at {time}");
     }
-    // An older program comes back.
+    // A node with an older version rejoins.
     let shards = [loaded.agent.shard().number()];
     assert_eq!(store.unpack_values(&writer(), &shards).await.unwrap(), 1);
     assert_eq!(store.unpack_values(&writer(), &shards).await.unwrap(), 0);

@@ -1,4 +1,4 @@
-//! Rules, ways, problems and messages in a real database.
+//! Tests for alert rules, channels, problems and notifications against a real database.
 
 mod module_alerts;
 mod resolves;
@@ -28,7 +28,7 @@ struct World {
     flushes: u64,
 }
 
-/// That a module is broken, by way 1 at once.
+/// Returns a trigger notification for `module` that goes to channel 1 without delay.
 fn message(module: &Module) -> Message {
     Message {
         module: module.id,
@@ -63,7 +63,7 @@ impl World {
         world
     }
 
-    /// A critical module.
+    /// Adds a module in the critical state.
     async fn broken(&mut self, name: &str) -> Module {
         let module =
             Module::with_defaults(AgentId(0), name, ModuleType::from_name("remote_icmp_proc").unwrap());
@@ -93,7 +93,7 @@ impl World {
         self.store.commit(&batch).await.unwrap();
     }
 
-    /// The one that fires.
+    /// Creates channel 1 and rule 1, which is the rule that `fire_alert` fires.
     async fn rule(&self) {
         let put = PutWay { name: "Kim".into(), wanted: wanted(&[("to", "kim@example.org")]) };
         self.store.ordered(&self.operator, &put, NOW).await.unwrap();
@@ -118,7 +118,7 @@ async fn a_first_set_up_makes_a_way_and_rules_and_more_of_it_adds_to_them() {
     assert_eq!(store.ordered(w, &mail, NOW).await.unwrap(), ["Mail"]);
     let web = SetUpAlerts { web: "https://hooks.slack.com/x".into(), ..SetUpAlerts::default() };
     store.ordered(w, &web, NOW).await.unwrap();
-    // The same again changes nothing.
+    // Repeating the setup changes nothing.
     store.ordered(w, &web, NOW).await.unwrap();
     let rules = store.rules().await.unwrap();
     let shown = |rule: &RuleSettings| {
@@ -136,7 +136,7 @@ async fn a_first_set_up_makes_a_way_and_rules_and_more_of_it_adds_to_them() {
     assert_eq!(rules[0].rule.template.limits.min_alerts, 1);
     let alerting = store.alerting(Some(0)).await.unwrap().unwrap();
     assert_eq!((alerting.rules.len(), store.alerting(Some(alerting.revision)).await.unwrap()), (2, None));
-    // What a rule takes is not deleted.
+    // A channel that a rule uses cannot be deleted.
     let why = store.ordered(w, &DeleteWay("mail".into()), NOW).await.unwrap_err().to_string();
     assert!(why.contains("used by Critical, Silent"), "{why}");
 }
@@ -189,7 +189,7 @@ async fn settings_of_a_rule_are_stored_whole_or_refused_in_words() {
             setting.name
         );
     }
-    assert!(rule.rule.scope.groups.contains(&inner), "groups within count, too");
+    assert!(rule.rule.scope.groups.contains(&inner), "the scope should include subgroups");
     for (list, part) in [
         (&[("tell", "Nobody")][..], "there are: Kim, Phone"),
         (&[("when", "soon")], "when: \"soon\" is not understood"),
@@ -210,19 +210,19 @@ async fn a_message_is_written_once_and_says_when_it_may_have_arrived() {
     let mut world = World::new().await;
     let module = world.broken("ping").await;
     world.fires(&module, 7, 0, 0).await;
-    // Another judge that knows no better.
+    // A second data server repeats the work, unaware of the first one.
     world.fires(&module, 7, 0, 0).await;
     assert_eq!(world.states().await, ["queued|0|0"]);
     let (store, w) = (&world.store, &world.worker);
     let due = store.due_messages(w, NOW_MS, &[]).await.unwrap();
     assert_eq!((due.len(), due[0].way, due[0].news.module.as_str()), (1, 7, "ping"));
     let ids = vec![due[0].id];
-    // It ended before it gave anything away.
+    // The dispatcher crashes after claiming the notification, but before sending it.
     store.take_messages(w, 1, std::slice::from_ref(&ids), false, NOW_MS).await.unwrap();
     assert_eq!(store.due_messages(w, NOW_MS, &[]).await.unwrap(), []);
     assert_eq!(store.find_messages(w).await.unwrap(), 1);
     assert_eq!(world.states().await, ["queued|1|0"]);
-    // And in the middle of it.
+    // The dispatcher crashes while sending the notification.
     store.take_messages(w, 1, std::slice::from_ref(&ids), true, NOW_MS).await.unwrap();
     store.find_messages(w).await.unwrap();
     assert_eq!(world.states().await, ["queued|2|1"]);
@@ -236,7 +236,7 @@ async fn a_message_is_written_once_and_says_when_it_may_have_arrived() {
     assert_eq!(store.due_messages(w, NOW_MS + 4999, &[]).await.unwrap(), []);
     let again = store.due_messages(w, NOW_MS + 5000, &[]).await.unwrap();
     assert!(again[0].repeated && again[0].letter == ids[0] && again[0].rest == "robin@example.org");
-    assert_eq!(store.due_messages(w, NOW_MS + 5000, &[7]).await.unwrap(), [], "that way is busy");
+    assert_eq!(store.due_messages(w, NOW_MS + 5000, &[7]).await.unwrap(), [], "notifications for a busy channel should be skipped");
     assert_eq!(store.undelivered(NOW + 299).await.unwrap(), []);
     let stuck = store.undelivered(NOW + 301).await.unwrap();
     assert_eq!((stuck[0].messages, stuck[0].why.as_str()), (1, "busy"));
@@ -247,7 +247,7 @@ async fn a_message_is_written_once_and_says_when_it_may_have_arrived() {
     let filter = MessageFilter { modules: vec![module.id], limit: 10, ..MessageFilter::default() };
     let told = store.messages(&filter).await.unwrap();
     assert_eq!((told.len(), told[1].sent_ms, told[1].result.as_str()), (2, NOW_MS + 6000, "taken"));
-    // Another worker has the job by now.
+    // Another worker has taken over the job.
     store.register(&Writer::of_job("alerts", 2)).await.unwrap();
     assert!(matches!(store.take_messages(w, 1, &[ids], true, NOW_MS).await, Err(CommitError::Fenced)));
 }
@@ -261,7 +261,7 @@ async fn who_comes_later_is_not_told_of_what_somebody_has() {
         world.fires(module, 7, 30, 0).await;
         world.fires(module, 8, 30, 900).await;
     }
-    // Those that wait for others come with the first one that is due.
+    // Notifications in their group wait are returned together with the first one that is due.
     let soon = world.store.due_messages(&world.worker, NOW_MS, &[]).await.unwrap();
     assert_eq!(soon.iter().map(|one| (one.way, one.due_ms)).collect::<Vec<_>>(), [(7, NOW_MS + 30_000); 2]);
     let acknowledge = |modules: Vec<ModuleId>| Acknowledge {
@@ -273,7 +273,7 @@ async fn who_comes_later_is_not_told_of_what_somebody_has() {
     let seq = world.store.last_change().await.unwrap();
     world.store.ordered(&world.operator, &acknowledge(vec![mine.id]), NOW).await.unwrap();
     let changes = world.store.changes_since(seq).await.unwrap();
-    assert_eq!(changes.agents.len(), 1, "its judge learns of it");
+    assert_eq!(changes.agents.len(), 1, "the data server should be notified of the change");
     let loaded = world.store.load_agents(&[mine.agent]).await.unwrap().remove(0).alerts;
     assert_eq!((loaded.acknowledged[0].0, loaded.acknowledged[0].1.status), (mine.id, Status::Critical));
     assert_eq!(loaded.states.len(), 2);
@@ -285,7 +285,7 @@ async fn who_comes_later_is_not_told_of_what_somebody_has() {
     let events =
         world.db.rows("SELECT event FROM tevent WHERE event_type='alert_manual_validation'").await.unwrap();
     assert_eq!(events, ["mine was acknowledged by kim: replacing it"]);
-    // Its end is for those who heard of its begin.
+    // Only the channels that received the trigger get the resolve.
     let mut batch = world.batch();
     for way in [7, 8] {
         batch.alerts.messages.push(Message { way, kind: MessageKind::Recovered, ..message(&mine) });
@@ -297,7 +297,7 @@ async fn who_comes_later_is_not_told_of_what_somebody_has() {
     assert_eq!(ends, [7]);
     let why = "SELECT result FROM tmessage WHERE state='dropped' AND kind='recovered'";
     assert_eq!(world.db.rows(why).await.unwrap(), ["nobody was told of its begin"]);
-    // What is over is nobody's.
+    // Resolving the problem clears its acknowledgement.
     let mut batch = world.batch();
     batch.alerts.over.insert(mine.id, NOW);
     world.store.commit(&batch).await.unwrap();
@@ -385,7 +385,7 @@ async fn one_module_of_the_parent_can_decide_alone() {
     assert!(refused(&[("cascade_module", "ping")]).await.contains("the agent has no parent; set that, too"));
     let (on, up) = (("cascade_protection", "yes"), &*format!("id:{switch}"));
     set(&[on, ("parent", up)]).await.unwrap();
-    assert!(held().await, "any module counts");
+    assert!(held().await, "any module of the parent should suppress alerts");
     set(&[("cascade_protection", "0")]).await.unwrap();
     assert!(!held().await);
     let why = refused(&[on, ("cascade_module", "fan")]).await;
@@ -393,13 +393,13 @@ async fn one_module_of_the_parent_can_decide_alone() {
     set(&[on, ("cascade_module", "Ping")]).await.unwrap();
     assert!(held().await);
 
-    // The name follows the module, and comes back with it.
+    // The setting follows the module when it is renamed, and again when it is renamed back.
     rename("alive").await;
     assert_eq!((named().await.as_str(), held().await), ("alive", true));
     rename("ping").await;
     assert_eq!((named().await.as_str(), held().await), ("ping", true));
 
-    // Another parent has to have it, unless nobody knows yet what that has.
+    // A new parent must have that module, unless it has no modules yet.
     let fan = NewCheck { agent: Some("other".into()), module: Module { name: "fan".into(), ..ping.clone() } };
     store.add_check(w, &fan, NOW).await.unwrap();
     let why = refused(&[("parent", "other")]).await;
@@ -420,7 +420,7 @@ async fn one_module_of_the_parent_can_decide_alone() {
     assert!(!held().await);
     assert_eq!(store.agent_own(server).await.unwrap().cascade_module, "ping");
 
-    // Without the parent it rests; without the module nothing is held back.
+    // Without a parent the setting has no effect, and without the module nothing is suppressed.
     set(&[("parent", "")]).await.unwrap();
     assert!(!held().await);
     set(&[("parent", up)]).await.unwrap();
@@ -428,7 +428,7 @@ async fn one_module_of_the_parent_can_decide_alone() {
     store.ordered(w, &DeleteAgent(empty), NOW).await.unwrap();
     world.fires(&second, 1, 0, 0).await;
     store.ordered(w, &DeleteModule(ping.id), NOW).await.unwrap();
-    assert!(!held().await, "another module of the parent has fired, and does not count");
+    assert!(!held().await, "an alert on another module of the parent should not suppress alerts");
     set(&[("cascade_module", "")]).await.unwrap();
     assert!(held().await);
     store.ordered(w, &DeleteAgent(switch), NOW).await.unwrap();
@@ -448,7 +448,7 @@ async fn protected_agents_know_what_is_broken_above_them() {
     let server = *above.iter().find(|(_, above)| above.parent.is_some()).unwrap().0;
     assert_eq!(held_back_by(server, &above), Some(switch.agent));
     assert_eq!(held_back_by(switch.agent, &above), None);
-    // What stands below is a problem of nobody.
+    // Problems of a dependent agent are suppressed.
     let disk = world.broken("disk").await;
     for table in ["tagent_module", "tmodule_state"] {
         let moved = format!("UPDATE {table} SET id_agent={server} WHERE id_agent_module={}", disk.id);
@@ -462,7 +462,7 @@ async fn protected_agents_know_what_is_broken_above_them() {
         .problems;
     let held = |module| problems.iter().find(|one| one.modules == [module]).unwrap().held.as_str();
     assert_eq!((held(disk.id), held(switch.id)), ("the parent agent 10.0.0.1 is down", ""));
-    // Nobody looks after it any more: it protects nothing.
+    // A parent in quiet mode no longer suppresses anything, because no one is notified about it.
     world.db.execute("UPDATE tagent SET quiet=1").await.unwrap();
     assert!(world.store.cascade().await.unwrap().is_empty());
 }
@@ -485,16 +485,16 @@ async fn an_agent_shows_a_fired_alert_until_somebody_has_it() {
     store.ordered(&w, &acknowledge, NOW).await.unwrap();
     assert!(!is_fired().await);
     store.ordered(&w, &HandBack(vec![module.id]), NOW).await.unwrap();
-    assert!(!is_fired().await, "until its data server fires it again");
+    assert!(!is_fired().await, "the alert should stay cleared until the data server fires it again");
     let elsewhere = world.broken("load").await;
     assert!(!store.module(elsewhere.id).await.unwrap().unwrap().fired);
     world.fires(&module, 1, 0, 0).await;
     assert!(is_fired().await);
     let later = NOW + 5_000;
     let silent = store.overview(later).await.unwrap();
-    assert_eq!(silent.agents.get(&Shown::AlertFired), Some(&1), "although it is silent");
+    assert_eq!(silent.agents.get(&Shown::AlertFired), Some(&1), "the fired alert should be shown although the agent is not reporting");
     assert!(store.module(module.id).await.unwrap().unwrap().fired);
-    // What is switched off shows nothing.
+    // Disabled rules and modules do not show a fired alert.
     let off = |yes: &str| PutRule { name: "All".into(), wanted: wanted(&[("disabled", yes)]) };
     store.ordered(&w, &off("yes"), NOW).await.unwrap();
     assert!(!is_fired().await);
@@ -612,7 +612,7 @@ async fn a_job_writes_events_together_with_what_it_remembers() {
     store.record_events(w, &[], "2").await.unwrap();
     assert_eq!(store.recall(w).await.unwrap().as_deref(), Some("2"));
     let late = Writer { session: 0, ..w.clone() };
-    assert!(store.record_events(&late, &[], "3").await.is_err(), "another node has the job");
+    assert!(store.record_events(&late, &[], "3").await.is_err(), "the write should be fenced because another node has the job");
     assert_eq!(store.recall(w).await.unwrap().as_deref(), Some("2"));
 }
 
@@ -649,15 +649,15 @@ async fn a_compound_alert_is_made_of_modules_that_are_there() {
     let now = store.compounds_now().await.unwrap();
     assert_eq!(now, [(all[1].module, Some(true)), (all[0].module, Some(false))]);
 
-    // Its agent by any of its names is the same, and what is disabled does not count.
+    // Any identifier of the agent refers to the same agent, and disabled modules are ignored.
     let id = format!("id:{}", one.agent);
     assert!(said("Offline", &[("agent", &id)]).await.starts_with("module "));
     let off = |yes: &str| SetModules(vec![Change::new(one.id, wanted(&[("disabled", yes)]))]);
     store.ordered(w, &off("yes"), NOW).await.unwrap();
-    assert_eq!(store.compounds_now().await.unwrap()[0].1, Some(true), "line 2 alone decides");
+    assert_eq!(store.compounds_now().await.unwrap()[0].1, Some(true), "only line 2 should determine the result");
     store.ordered(w, &off("no"), NOW).await.unwrap();
 
-    // A module that is deleted leaves a compound alert that says so.
+    // The condition of a compound alert shows that one of its modules was deleted.
     store.ordered(w, &DeleteModule(two.id), NOW).await.unwrap();
     let when = store.compounds().await.unwrap().remove(1).when;
     assert_eq!(when, format!("line 1 and deleted {}", two.id));
@@ -668,7 +668,7 @@ async fn a_compound_alert_is_made_of_modules_that_are_there() {
     store.ordered(w, &DeleteCompound("offline".into()), NOW).await.unwrap();
     assert_eq!(store.compounds().await.unwrap().len(), 1);
     assert!(store.ordered(w, &DeleteCompound("offline".into()), NOW).await.is_err());
-    // Deleted as any other module, and made anew.
+    // A compound alert can be deleted like any other module, and then recreated.
     store.ordered(w, &DeleteModule(all[0].module), NOW).await.unwrap();
     assert_eq!(store.compounds().await.unwrap(), []);
     assert!(said("Any", &[of, ("when", "line 1")]).await.starts_with("module "));

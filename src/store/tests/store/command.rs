@@ -1,4 +1,4 @@
-//! Orders: settings of modules, agents, groups and users, undone and recorded.
+//! Tests for commands that change modules, agents, groups and users, including undo and the audit log.
 
 use elpis_monitor::*;
 use elpis_store::testdb::TestDb;
@@ -45,17 +45,17 @@ async fn settings_change_with_their_row_of_audit_and_are_undone() {
 
     let tried = store.try_out(&w, &order, NOW).await.unwrap();
     assert_eq!(tried.touched.len(), 1);
-    assert_eq!(store.module(ping.id).await.unwrap().unwrap().module, ping, "a trial changes nothing");
+    assert_eq!(store.module(ping.id).await.unwrap().unwrap().module, ping, "a dry run must not change anything");
     let done = store.order(&w, &by("module set", 1), &order, NOW).await.unwrap();
     let stands = store.module(ping.id).await.unwrap().unwrap().module;
     assert_eq!(
         (stands.critical.shown().as_str(), stands.interval_s, stands.unit.as_str()),
         ("90..", 60, "ms")
     );
-    assert_eq!(store.changes_since(seq).await.unwrap().agents.len(), 1, "its owner is told");
+    assert_eq!(store.changes_since(seq).await.unwrap().agents.len(), 1, "the owning data server should be notified");
     let due = db.rows("SELECT interval_s FROM trun_schedule ORDER BY seq").await.unwrap();
     assert_eq!(due, ["300", "60"]);
-    // The same again: sent twice, or ordered twice.
+    // Repeating the command changes nothing, whether it is a retry or a second request.
     let again = store.order(&w, &by("module set", 1), &order, NOW).await.unwrap();
     assert!(again.touched.is_empty() && again.audit.is_none());
 
@@ -71,7 +71,7 @@ async fn settings_change_with_their_row_of_audit_and_are_undone() {
         ("10.0.0.9", "n1", false)
     );
 
-    // Undone only while it is as that order left it.
+    // A change can be undone only while the values are still as that command left them.
     let other = SetModules(vec![Change::new(ping.id, wanted(&[("interval", "30")]))]);
     store.ordered(&w, &other, NOW).await.unwrap();
     let no = said(store.order(&w, &by("undo", 2), &Undo(done.audit.unwrap()), NOW).await);
@@ -106,7 +106,7 @@ async fn a_thousand_checks_change_in_one_transaction_or_not_at_all() {
     let audit = db.rows("SELECT objects, summary FROM taudit WHERE operation='check set'").await.unwrap();
     assert_eq!(audit, ["1000|1000 modules changed: interval, warning"]);
 
-    // One that cannot be leaves all as they are.
+    // One invalid change leaves all modules unchanged.
     let mut order = all(&[("interval", "10")]);
     order.0[999].wanted = wanted(&[("interval", "soon")]);
     let no = said(store.ordered(&w, &order, NOW).await);
@@ -134,7 +134,7 @@ async fn disabled_modules_do_not_count_and_names_stay_unique() {
     assert!(taken.contains("two modules named"), "{taken}");
     set(two.id, "name", "three").await.unwrap();
     assert!(said(set(ModuleId(999), "unit", "s").await).contains("no module 999"));
-    // Asked at once when the question is another one.
+    // Changing the target forces the check to run immediately.
     set(two.id, "target", "10.0.0.2").await.unwrap();
     assert!(store.module(two.id).await.unwrap().unwrap().module.check.unwrap().forced);
 }
@@ -164,14 +164,14 @@ async fn agents_and_groups_are_set_up_by_name() {
         (row.agent.alias.as_str(), row.group.as_str(), row.agent.parent),
         ("Web shop", "Shop", switch)
     );
-    // Its checks follow its interval, its files may not change that any more.
+    // The agent's checks use its new interval, and its reports can no longer override that interval.
     assert_eq!(db.rows("SELECT interval_s FROM trun_schedule ORDER BY seq").await.unwrap(), ["300", "60"]);
     let own = store.agent_own(web).await.unwrap();
     assert!(own.keeps(ModuleId(0), "interval") && own.fields == [("Rack".to_owned(), "12".to_owned())]);
     set(web, &[("interval", "file")]).await.unwrap();
     assert!(!store.agent_own(web).await.unwrap().keeps(ModuleId(0), "interval"));
 
-    // An address that its files bring is theirs again when the change is undone.
+    // After the undo, the agent's reports determine its address again.
     let address = async || store.agent("web", NOW).await.unwrap().unwrap().agent;
     let before = address().await;
     let order = SetAgents(vec![Change::new(web, wanted(&[("address", "10.0.0.5")]))]);
@@ -180,15 +180,15 @@ async fn agents_and_groups_are_set_up_by_name() {
     let undo = Undo(moved.audit.unwrap());
     assert!(store.order(&w, &by("undo", 8), &undo, NOW).await.unwrap().done);
     assert_eq!(address().await, before);
-    // Its answer got lost, and it is sent again.
+    // The response was lost, and the client retries the command.
     let again = said(store.order(&w, &by("undo", 8), &undo, NOW).await);
     assert!(again.contains("it was carried out"), "{again}");
-    // A name that is only shown so belongs to nobody yet.
+    // A name that matches only another agent's alias is still available.
     let other = AddAgent { name: "WEB SHOP".into(), wanted: wanted(&[("group", "Nowhere")]) };
     assert!(said(store.ordered(&w, &other, NOW).await).contains("`elpis group add` makes one"));
     let other = AddAgent { wanted: wanted(&[("group", "Shop")]), ..other };
     let (other, new) = store.ordered(&w, &other, NOW).await.unwrap();
-    assert!(new && other != web, "what could not be set up was not made either");
+    assert!(new && other != web, "the failed command should not have created the agent");
     store.ordered(&w, &DeleteAgent(other), NOW).await.unwrap();
 
     for (result, part) in [
@@ -210,7 +210,7 @@ async fn agents_and_groups_are_set_up_by_name() {
     store.ordered(&w, &rename, NOW).await.unwrap();
     store.ordered(&w, &DeleteGroup("Store".into()), NOW).await.unwrap();
     let secret = db.rows("SELECT COUNT(*) FROM taudit WHERE detail LIKE '%s3cret%'").await.unwrap();
-    assert_eq!(secret, ["0"], "no secret in the audit");
+    assert_eq!(secret, ["0"], "the audit log must not contain secrets");
 }
 
 #[tokio::test]
@@ -230,7 +230,7 @@ async fn what_holds_for_all_agents_is_changed_and_kept_secret() {
         graph_precision: 2,
         ..Settings::default()
     };
-    assert_eq!(store.settings().await.unwrap(), rules, "as the servers read it");
+    assert_eq!(store.settings().await.unwrap(), rules, "settings as the services read them");
     assert_eq!(store.general().await.unwrap().agents_password.expose(), "s3cret");
     set(&[("text_going_unknown", "")]).await.unwrap();
     assert_eq!(store.settings().await.unwrap().text_unknown, Settings::default().text_unknown);
@@ -250,7 +250,7 @@ async fn what_holds_for_all_agents_is_changed_and_kept_secret() {
     );
     set(&[("backup_folder", "sftp://me@nas:2222/~/srv")]).await.unwrap();
     let open = db.rows("SELECT COUNT(*) FROM tconfig WHERE token='s3_secret_key'").await.unwrap();
-    assert_eq!(open, ["0"], "each server may read that table");
+    assert_eq!(open, ["0"], "the secret must not be in tconfig, which every service can read");
     for odd in [
         "backups",
         "s3://",
@@ -264,7 +264,7 @@ async fn what_holds_for_all_agents_is_changed_and_kept_secret() {
         assert!(said(set(&[("backup_folder", odd)]).await).contains("is no"), "{odd}");
     }
     let secret = db.rows("SELECT COUNT(*) FROM taudit WHERE detail LIKE '%s3cret%'").await.unwrap();
-    assert_eq!(secret, ["0"], "no secret in the audit");
+    assert_eq!(secret, ["0"], "the audit log must not contain secrets");
 }
 
 #[tokio::test]
@@ -322,7 +322,7 @@ async fn a_configuration_applied_twice_changes_nothing_the_second_time() {
     assert_eq!(store.ordered(&w, &copy, NOW).await.unwrap(), 1);
     assert_eq!(store.ordered(&w, &copy, NOW).await.unwrap(), 0);
 
-    // Settings may name what the same file makes further down.
+    // Settings may refer to objects that are defined later in the same file.
     let behind = |name: &str, parent: &str, module: &str| ConfigAgent {
         name: name.into(),
         wanted: wanted(&[("parent", parent), ("cascade_module", module)]),

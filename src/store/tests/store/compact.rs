@@ -1,4 +1,5 @@
-//! Old numbers are thinned out in place: graphs stay right, and nothing is done twice, whatever ends the work midway.
+//! Tests for in-place downsampling of old numeric samples. Graphs must stay correct, and no work is done
+//! twice, wherever a run is interrupted.
 
 use elpis_monitor::graph::Window;
 use elpis_monitor::{AgentId, Module, ModuleId, ModuleType};
@@ -8,12 +9,13 @@ use std::time::{Duration, Instant};
 
 const DAY: i64 = 86_400;
 const HOUR: i64 = 3600;
-/// 18 November 2026, a full hour.
+/// 18 November 2026, on the hour.
 const NOW: i64 = 1_795_000_000 / HOUR * HOUR;
 const LONG: Duration = Duration::from_secs(60);
 const ROWS: &str = "SELECT id_agent_module, utimestamp, n, data FROM tagent_data ORDER BY 1, 2, 3";
 
-/// Modules 1 and 2: a number every five minutes, and every one; 3 boolean, 4 when it likes, 5 deleted.
+/// Creates five modules with samples. Modules 1 and 2 are numeric, with one sample every five minutes and
+/// every minute. Module 3 is boolean, 4 is asynchronous and 5 is deleted.
 async fn world() -> (TestDb, Store, Writer) {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
@@ -42,7 +44,7 @@ async fn count(db: &TestDb, what: &str) -> i64 {
     db.rows(&format!("SELECT COUNT(*) FROM tagent_data WHERE {what}")).await.unwrap()[0].parse().unwrap()
 }
 
-/// Lowest, mean and highest value of each part, in whole hours.
+/// Returns the start time, min, avg and max of each graph bucket. Buckets are `hours` long.
 async fn graph(store: &Store, id: u32, days: (i64, i64), hours: i64) -> Vec<(i64, f64, f64, f64)> {
     let base = Module::with_defaults(AgentId(1), "m", ModuleType::GENERIC_DATA);
     let module = Module { id: ModuleId(id), interval_s: 300, ..base };
@@ -68,7 +70,7 @@ async fn a_graph_of_months_shows_the_same_after_the_compaction() {
     println!("{done:?} in {:?}", began.elapsed());
     assert!(done.gone > 14_000 && done.new < done.gone / 3 && !done.more && done.off.is_none(), "{done:?}");
     assert!(count(&db, "id_agent_module=1").await < all * 7 / 10);
-    assert_eq!(count(&db, &format!("{others}{}", NOW - 30 * DAY)).await, kept, "the others stay");
+    assert_eq!(count(&db, &format!("{others}{}", NOW - 30 * DAY)).await, kept, "recent samples and other modules should be unchanged");
     for ((id, days, hours), before) in asked.into_iter().zip(before) {
         let after = graph(&store, id, days, hours).await;
         assert_eq!(before.len(), after.len());
@@ -79,8 +81,8 @@ async fn a_graph_of_months_shows_the_same_after_the_compaction() {
     }
     let rows = db.rows(ROWS).await.unwrap();
     assert!(store.compact(&job, NOW + DAY - HOUR, LONG).await.unwrap().waits);
-    assert_eq!(db.rows(ROWS).await.unwrap(), rows, "nothing is due");
-    // A day later, a day of each: what was thinned out is not read again.
+    assert_eq!(db.rows(ROWS).await.unwrap(), rows, "nothing should be due yet");
+    // A day later, the run handles one day of each module. Downsampled rows are not read again.
     let next = store.compact(&job, NOW + DAY, LONG).await.unwrap();
     assert!((1000..=288 + 1440).contains(&next.gone), "{next:?}");
 }
@@ -92,7 +94,7 @@ async fn work_that_was_killed_goes_on_and_is_done_once() {
     let (db, store, _) = world().await;
     let mut killed = 0;
     for epoch in 1.. {
-        // A dropped future leaves a transaction that never ends: as a killed worker does.
+        // Dropping the future leaves an unfinished transaction, just as a killed worker does.
         let job = Writer::of_job(COMPACTION, epoch);
         store.take_job(&job, "Thins out", "n1").await.unwrap();
         let limit = Duration::from_millis(20 + epoch * 7);
@@ -104,7 +106,7 @@ async fn work_that_was_killed_goes_on_and_is_done_once() {
             Err(_) => killed += 1,
         }
     }
-    assert!(killed > 0, "it was never interrupted");
+    assert!(killed > 0, "the run was never interrupted");
     assert_eq!(db.rows(ROWS).await.unwrap(), whole.rows(ROWS).await.unwrap());
     let stale = store.compact(&Writer::of_job(COMPACTION, 0), NOW + 9 * DAY, LONG).await;
     assert!(matches!(stale, Err(CommitError::Fenced)), "{stale:?}");
@@ -115,7 +117,7 @@ async fn an_operator_decides_and_the_history_database_comes_first() {
     let (db, store, job) = world().await;
     let rows = db.rows(ROWS).await.unwrap();
     let chosen = store.compaction().await.unwrap();
-    assert_eq!((chosen.days, chosen.step_h, chosen.off()), (30, 1, None), "of a new database");
+    assert_eq!((chosen.days, chosen.step_h, chosen.off()), (30, 1, None), "defaults of a new database");
     let off = async || store.compact(&job, NOW, LONG).await.unwrap().off;
     db.execute("INSERT INTO tconfig (token, value) VALUES ('history_db_enabled', '1')").await.unwrap();
     assert_eq!(off().await, Some(CompactionOff::MoveAway));
@@ -131,7 +133,7 @@ async fn an_operator_decides_and_the_history_database_comes_first() {
         let refused = store.ordered(&console, &SetCompaction { days, step_h }, NOW).await;
         assert!(matches!(refused, Err(CommitError::NotDone(StoreError::Invalid(_)))), "{refused:?}");
     }
-    // As a database of an earlier version has it.
+    // A database created by an earlier version does not have these settings.
     db.execute("DELETE FROM tconfig WHERE token IN ('days_compact', 'step_compact')").await.unwrap();
     assert_eq!(off().await, Some(CompactionOff::Chosen));
     assert_eq!(db.rows(ROWS).await.unwrap(), rows);

@@ -1,4 +1,4 @@
-//! Fence and commit against a real MariaDB.
+//! Tests for fencing and batch commits against a real MariaDB.
 
 use elpis_monitor::{AgentId, Counts, ModuleId, ModuleState, Value};
 use elpis_store::testdb::TestDb;
@@ -31,7 +31,7 @@ fn batch(writer: Writer, key: u8) -> Batch {
     }
 }
 
-/// A database with the agent of these batches.
+/// Returns a database that contains the agent that the test batches refer to.
 async fn with_agent() -> TestDb {
     let db = TestDb::fresh().await.unwrap();
     db.execute("INSERT INTO tagent (id_agent, name, shard) VALUES (1, 'a', 0)").await.unwrap();
@@ -51,7 +51,7 @@ async fn stale_sessions_and_processes_write_nothing() {
     assert_eq!(store.commit(&batch(writer(2, 7), 1)).await.unwrap(), Committed::Done);
     assert!(matches!(store.commit(&batch(writer(1, 7), 2)).await, Err(CommitError::Fenced)));
     assert!(matches!(store.commit(&batch(writer(2, 6), 2)).await, Err(CommitError::Fenced)));
-    // A restarted process registers; the old one is out, and cannot come back.
+    // A restarted process registers. The old process is fenced out and cannot register again.
     store.register(&writer(2, 8)).await.unwrap();
     assert!(matches!(store.commit(&batch(writer(2, 7), 2)).await, Err(CommitError::Fenced)));
     assert!(matches!(store.register(&writer(2, 7)).await, Err(StoreError::Superseded(_))));
@@ -89,7 +89,7 @@ async fn a_batch_counts_once_by_report_and_by_flush() {
     assert_eq!(store.commit(&one).await.unwrap(), Committed::AlreadyDone);
     let known = store.known_reports(&[[1; 32], [2; 32]]).await.unwrap();
     assert_eq!(known, [[1; 32]].into());
-    // Half known: computed from states that are gone.
+    // A batch with some reports already committed is rejected, because it was computed from stale states.
     let half = Batch { reports: vec![[1; 32], [2; 32]], ..batch(writer(1, 1), 2) };
     assert!(matches!(store.commit(&half).await, Err(CommitError::NotDone(StoreError::PartlyKnown))));
     let flush = Batch {
@@ -110,7 +110,8 @@ async fn a_takeover_waits_for_a_transaction_in_flight_and_then_shuts_it_out() {
     let db = with_agent().await;
     let store = db.store().await.unwrap();
     store.register(&writer(1, 1)).await.unwrap();
-    // A client that stops between its fence and its COMMIT, with the settings of our connections.
+    // Simulate a client that stalls between its fence check and its COMMIT, with the session settings that
+    // the store uses.
     use sqlx::Executor;
     let mut stopped = db.connection().await.unwrap();
     for sql in [

@@ -1,4 +1,5 @@
-//! Old samples move to a second database: all of them, once, whatever ends the work midway.
+//! Tests for archiving old samples to the history database. Every sample is archived exactly once, wherever a
+//! run is interrupted.
 
 mod events;
 mod hold;
@@ -33,7 +34,8 @@ fn address(db: &TestDb) -> History {
     History { enabled: true, delay_s: 0, step: 7, ..named }
 }
 
-/// 10 modules with a sample every eight hours in the last 60 days, and a bigger one.
+/// Creates 10 modules with one sample every eight hours for the last 60 days, plus one module with densely
+/// packed samples.
 async fn world() -> World {
     let main = TestDb::fresh().await.unwrap();
     let old = TestDb::empty().await.unwrap();
@@ -67,10 +69,10 @@ impl World {
     }
 
     async fn run(&self, now: i64) -> Result<Moved, CommitError> {
-        self.store.move_history(&self.job, now, LONG).await.map(|moved| moved.expect("it is on"))
+        self.store.move_history(&self.job, now, LONG).await.map(|moved| moved.expect("archiving should be enabled"))
     }
 
-    /// Both databases as one.
+    /// Returns the sorted, deduplicated samples of both databases.
     async fn all(&self) -> Vec<String> {
         let mut all = self.main.rows(ROWS).await.unwrap();
         all.extend(self.old.rows(ROWS).await.unwrap());
@@ -94,9 +96,10 @@ fn module(id: u32) -> Module {
     Module { id: ModuleId(id), interval_s: 28_800, ..base }
 }
 
-/// Everything that is read of some modules, in windows before, across and behind the seam.
+/// Returns the results of every kind of history query for several modules, in windows before, across and
+/// after the archive boundary.
 async fn read(db: &TestDb) -> Vec<String> {
-    // A process that knows nothing yet.
+    // Use a new store, so that nothing is cached.
     let store = db.store().await.unwrap();
     let mut found = Vec::new();
     for module in [3, 15, 17, 99].map(module) {
@@ -121,15 +124,16 @@ async fn a_graph_across_the_seam_is_that_of_a_single_database() {
     one.execute(&format!("INSERT INTO tagent_data SELECT * FROM {from}.tagent_data")).await.unwrap();
     let whole = read(&one).await;
     assert!(whole[0].contains("cut: false") && whole[0].len() > 5000);
-    assert!(read(&world.main).await == whole, "before anything moves");
+    assert!(read(&world.main).await == whole, "results differ before archiving");
     world.run(NOW).await.unwrap();
-    assert!(read(&world.main).await == whole, "while both have them");
+    assert!(read(&world.main).await == whole, "results differ while the samples are in both databases");
     world.run(NOW + 2 * DAY).await.unwrap();
     assert!(world.count(&world.main, "1").await < 1000);
     for (seen, whole) in read(&world.main).await.iter().zip(&whole) {
         assert_eq!(seen, whole);
     }
-    // Late ones lie in the main database for a while, between those that have left it.
+    // Late samples stay in the main database for a while, interleaved in time with samples that are already
+    // archived.
     let late = NOW - 44 * DAY + 7;
     let insert =
         format!("INSERT INTO tagent_data VALUES (3, {late}, 0, 77), (99, {late}, 0, 1), (99, {late}, 1, 2)");
@@ -140,7 +144,7 @@ async fn a_graph_across_the_seam_is_that_of_a_single_database() {
         assert_eq!(seen, whole);
     }
     world.run(NOW + 4 * DAY).await.unwrap();
-    assert!(read(&world.main).await == whole, "while both have the late ones");
+    assert!(read(&world.main).await == whole, "results differ while the late samples are in both databases");
 }
 
 async fn read_texts(db: &TestDb, text: &Module, span: (i64, i64)) -> (Past, Samples, Vec<(i64, Value)>) {
@@ -178,14 +182,14 @@ async fn texts_stay_until_somebody_wants_them_to_move() {
     let purge = Writer::of_job("purge", 1);
     world.store.register(&purge).await.unwrap();
     world.store.purge(&purge, NOW).await.unwrap();
-    assert!(world.main.rows(texts).await.unwrap() == before, "the history database gets them first");
+    assert!(world.main.rows(texts).await.unwrap() == before, "the purge must not delete text samples before they are archived");
     let moved = world.run(NOW + 4 * DAY).await.unwrap();
     assert_eq!((moved.copied > 100, moved.more), (true, false));
     world.run(NOW + 6 * DAY).await.unwrap();
     assert!(world.main.rows(texts).await.unwrap().len() < 10);
     assert!(read_texts(&world.main, &text, span).await == whole);
 
-    // What its own settings say has the effect that they say.
+    // The retention setting stored in the history database takes effect.
     world.old.execute("UPDATE tconfig SET value=30 WHERE token='string_purge'").await.unwrap();
     let now = NOW + 8 * DAY;
     world.run(now).await.unwrap();
@@ -211,7 +215,7 @@ async fn old_samples_are_copied_and_leave_a_day_later() {
     let moved = world.run(NOW).await.unwrap();
     assert_eq!((moved.copied, moved.deleted, moved.more), (count as u64, 0, false));
     assert_eq!(world.count(&world.old, "1").await, count);
-    assert_eq!(sorted(world.main.rows(ROWS).await.unwrap()), before, "all is still here");
+    assert_eq!(sorted(world.main.rows(ROWS).await.unwrap()), before, "the main database should still have all samples");
     assert!(world.run(NOW + DAY / 2).await.unwrap().waits);
 
     let later = NOW + DAY + 60;
@@ -221,7 +225,7 @@ async fn old_samples_are_copied_and_leave_a_day_later() {
     assert_eq!(world.all().await, before);
     let progress = world.progress().await;
     assert_eq!((progress.numbers.moved, progress.numbers.copied), (NOW - 30 * DAY, later - 30 * DAY));
-    // Months have the same places as in the main database.
+    // The history database is partitioned by month, like the main database.
     let months = "SELECT partition_name FROM information_schema.partitions WHERE table_schema=DATABASE() \
         AND table_name='tagent_data' ORDER BY partition_ordinal_position";
     assert!(world.old.rows(months).await.unwrap().len() > 2);
@@ -233,14 +237,14 @@ async fn samples_that_come_late_move_too() {
     world.run(NOW).await.unwrap();
     world.run(NOW + 2 * DAY).await.unwrap();
     let late = NOW - 50 * DAY + 500;
-    // One of a module that had none, one between others.
+    // One late sample for a module that had none, and one between existing samples.
     let insert = format!("INSERT INTO tagent_data VALUES (99, {late}, 0, 1.25), (3, {late}, 0, 0.1)");
     world.main.execute(&insert).await.unwrap();
     let before = world.all().await;
     let moved = world.run(NOW + 4 * DAY).await.unwrap();
     let theirs = format!("utimestamp={late}");
     assert_eq!(world.count(&world.old, &theirs).await, 2);
-    assert_eq!(world.count(&world.main, &theirs).await, 2, "they stay for a day: {moved:?}");
+    assert_eq!(world.count(&world.main, &theirs).await, 2, "late samples should stay in the main database for a day: {moved:?}");
     world.run(NOW + 6 * DAY).await.unwrap();
     assert_eq!(world.count(&world.main, &theirs).await, 0);
     assert_eq!(world.all().await, before);
@@ -291,7 +295,8 @@ async fn what_the_history_database_would_delete_at_once_is_not_copied() {
     let old = format!("utimestamp<{}", NOW - 300 * DAY);
     assert_eq!((world.count(&world.main, &old).await, world.count(&world.old, &old).await), (0, 0));
 
-    // Days that would delete what moves there are refused, wherever they were typed.
+    // A retention that would delete newly archived data is rejected, even if it was set directly in the
+    // database.
     world.old.execute("UPDATE tconfig SET value=20 WHERE token='days_purge'").await.unwrap();
     let why = world.run(NOW + 2 * DAY).await.unwrap_err().to_string();
     assert!(why.contains("would lose what moves there: keep: ") && why.contains("more than 31"), "{why}");
@@ -304,7 +309,7 @@ async fn a_run_that_is_over_within_a_module_goes_on_there() {
         format!("INSERT INTO tagent_data SELECT 1, {NOW} - 35 * {DAY} + seq, 0, seq FROM seq_1_to_60");
     world.main.execute(&insert).await.unwrap();
     let before = world.all().await;
-    // One block, and a pause that is longer than the run.
+    // Each run copies one batch, because the pause between batches is longer than the run's time limit.
     (world.settings.step, world.settings.delay_s) = (20, 3600);
     world.set().await;
     let (time, mut stopped) = (Duration::from_millis(600), 0);
@@ -367,7 +372,8 @@ async fn after_the_end_of_the_move_all_of_it_is_shown() {
     let whole = read(&world.main).await;
     world.run(NOW).await.unwrap();
     world.run(NOW + 2 * DAY).await.unwrap();
-    // Copied by the second pass, and not deleted yet: the purge may do that from now on.
+    // The second pass copied these rows but has not deleted them yet. Once archiving stops, the purge may
+    // delete them.
     world.settings.enabled = false;
     world.set().await;
     let both = format!("utimestamp<{}", NOW - 28 * DAY);
@@ -389,12 +395,13 @@ async fn a_slow_history_database_counts_as_away_and_a_busy_one_does_not() {
     let many = futures_util::future::join_all((0..24).map(|_| reader.past(&one, long))).await;
     assert!(many.into_iter().all(|past| !past.unwrap().away));
 
-    // Somebody holds its table.
+    // Another connection locks the sample table of the history database.
     let _held = world.old.locked("tagent_data").await.unwrap();
     let asked = Instant::now();
     let past = reader.past(&one, long).await.unwrap();
     assert!(past.away && past.graph.points().len() > 50 && asked.elapsed() < Duration::from_secs(9));
-    // A module that was quiet for the last days before a short window needs none of it.
+    // A short window does not need the history database, even if the module has no samples in the days before
+    // it.
     let quiet = Window::new((NOW - 20 * DAY, NOW - 19 * DAY), NOW, 150).unwrap();
     let store = world.main.store().await.unwrap();
     let asked = Instant::now();
@@ -402,7 +409,7 @@ async fn a_slow_history_database_counts_as_away_and_a_busy_one_does_not() {
     assert!(asked.elapsed() < Duration::from_secs(2), "{:?}", asked.elapsed());
 }
 
-/// Drops the work after so many steps.
+/// Polls `work` at most `steps` times and then drops it. Returns `None` if it did not finish.
 async fn at_most<T>(steps: u32, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     let mut left = steps;
@@ -434,12 +441,12 @@ async fn ended_at_any_step_it_goes_on_and_nothing_is_lost_or_doubled() {
             }
             assert!(
                 now > NOW || world.count(&world.main, &old).await == count,
-                "nothing leaves on the first day"
+                "no samples may be deleted on the first day"
             );
         }
     }
     assert!(ended > 50, "{ended}");
-    // Where it was ended, samples stay for one day more.
+    // At the point of an interruption, samples stay in the main database for one more day.
     world.run(NOW + 6 * DAY).await.unwrap();
     assert_eq!(world.all().await, before);
     assert_eq!(world.count(&world.main, &old).await, 0);
@@ -450,7 +457,7 @@ async fn the_purge_leaves_what_was_not_moved_and_joins_months_that_are_empty() {
     let world = world().await;
     let months = "SELECT partition_name FROM information_schema.partitions WHERE table_schema=DATABASE() \
         AND table_name='tagent_data' ORDER BY partition_ordinal_position";
-    // As a database that has run since August.
+    // Partition the table like a database that has been running since August.
     let parts: Vec<String> =
         [(8, 1_788_220_800_i64), (9, 1_790_812_800), (10, 1_793_491_200), (11, 1_796_083_200)]
             .map(|(month, end)| format!("PARTITION p2026{month:02} VALUES LESS THAN ({end})"))
@@ -466,21 +473,21 @@ async fn the_purge_leaves_what_was_not_moved_and_joins_months_that_are_empty() {
     world.store.register(&purge).await.unwrap();
     let later = NOW + 60 * DAY;
     assert_eq!(world.store.purge(&purge, later).await.unwrap().months, 0);
-    assert_eq!(world.all().await, before, "the history database has not had them");
+    assert_eq!(world.all().await, before, "the purge must not delete samples that are not archived yet");
     world.run(later).await.unwrap();
     world.run(later + 2 * DAY).await.unwrap();
     assert_eq!(world.all().await, before);
     let left = world.main.rows(months).await.unwrap();
     assert_eq!(left.first().map(String::as_str), Some("p202611"), "{left:?}");
 
-    // Its own days rule the history database.
+    // The history database applies its own retention.
     world.old.execute("UPDATE tconfig SET value='75' WHERE token='days_purge'").await.unwrap();
     world.run(later + 4 * DAY).await.unwrap();
     let oldest =
         world.old.rows("SELECT MIN(utimestamp) FROM tagent_data").await.unwrap()[0].parse::<i64>().unwrap();
-    assert!(oldest >= 1_793_491_200, "September and October are gone: {oldest}");
+    assert!(oldest >= 1_793_491_200, "September and October should have been deleted: {oldest}");
 
-    // Without a history database, they go as ever.
+    // Without a history database, the normal retention applies again.
     let off = History { enabled: false, ..world.settings.clone() };
     let world = World { settings: off, ..world };
     world.set().await;
@@ -501,14 +508,14 @@ async fn what_the_server_refuses_is_told_and_nothing_leaves() {
     assert_eq!(world.all().await, before);
     world.old.execute("DROP TRIGGER full").await.unwrap();
 
-    // A server that takes a value and keeps another one.
+    // Simulate a server that stores a different value from the one it was sent.
     let odd = "CREATE TRIGGER odd BEFORE INSERT ON tagent_data FOR EACH ROW SET NEW.data=NEW.data+1";
     world.old.execute(odd).await.unwrap();
     let why = world.run(NOW).await.unwrap_err().to_string();
     assert!(why.contains("with other values; they stay in the main database"), "{why}");
     world.old.execute("DROP TRIGGER odd").await.unwrap();
 
-    // Another account, without rights at first.
+    // Switch to another account, which initially has no privileges.
     let (name, user) = (world.settings.name.clone(), format!("h{}", world.settings.name));
     world.old.execute(&format!("CREATE USER {user}@localhost IDENTIFIED BY 'right'")).await.unwrap();
     world.settings.user = user.clone();
@@ -534,7 +541,7 @@ async fn what_the_server_refuses_is_told_and_nothing_leaves() {
     world.run(NOW + 2 * DAY).await.unwrap();
     assert_eq!(world.all().await, before);
 
-    // The main database is no history database, and neither is one that was made anew.
+    // Neither the main database nor a recreated database is accepted as the history database.
     let main = History { id: String::new(), ..address(&world.main) };
     assert!(look_at_history(&main, LONG).await.problem.contains("holds other tables"));
     world.old.execute("UPDATE tconfig SET value='other' WHERE token='history_id'").await.unwrap();
@@ -542,7 +549,7 @@ async fn what_the_server_refuses_is_told_and_nothing_leaves() {
     assert!(why.contains(&format!("the database {name} on localhost:3306 is another one")), "{why}");
 }
 
-/// A server of this test alone, which it may stop.
+/// A dedicated MariaDB server that a test can kill and restart.
 struct Stopped {
     folder: tempfile::TempDir,
     process: Option<Child>,
@@ -614,7 +621,7 @@ async fn a_server_that_is_killed_midway_costs_nothing() {
     let work = tokio::spawn(async move { store.move_history(&job, NOW, LONG).await });
     let deadline = Instant::now() + Duration::from_secs(20);
     while world.count(&world.old, "1").await == 0 {
-        assert!(Instant::now() < deadline, "nothing is copied");
+        assert!(Instant::now() < deadline, "timed out waiting for samples to be copied");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     server.kill();
@@ -636,7 +643,7 @@ async fn a_server_that_is_killed_midway_costs_nothing() {
     assert_eq!(world.all().await, before);
     assert_eq!(world.count(&world.main, &format!("utimestamp<{}", NOW - 30 * DAY)).await, 0);
 
-    // Graphs go on without it, and say so.
+    // Graphs still work without the history database, and report that it is unavailable.
     let store = world.main.store().await.unwrap();
     let window = Window::new((NOW - 50 * DAY, NOW), NOW, 150).unwrap();
     assert!(!store.past().past(&module(3), window).await.unwrap().away);
@@ -645,14 +652,14 @@ async fn a_server_that_is_killed_midway_costs_nothing() {
     let past = store.past().past(&module(3), window).await.unwrap();
     assert!(past.away && past.graph.points().len() > 50, "{past:?}");
     let recent = Window::new((NOW - 20 * DAY, NOW), NOW, 150).unwrap();
-    assert!(!store.past().past(&module(3), recent).await.unwrap().away, "it needs no history");
+    assert!(!store.past().past(&module(3), recent).await.unwrap().away, "a recent window should not need the history database");
     assert!(asked.elapsed() < Duration::from_secs(8), "{:?}", asked.elapsed());
 }
 
 #[tokio::test]
 async fn months_are_made_once_a_reader_has_gone() {
     let world = world().await;
-    // A transaction holds what it has read.
+    // An open transaction holds a metadata lock on the table that it has read.
     let mut reader = world.old.connection().await.unwrap();
     for sql in ["START TRANSACTION", "SELECT * FROM tagent_data"] {
         sqlx::raw_sql(sql).execute(&mut reader).await.unwrap();

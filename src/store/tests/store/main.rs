@@ -1,5 +1,5 @@
-//! The store against a real MariaDB.
-#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed set-up step is a failed test
+//! Integration tests for the store against a real MariaDB.
+#![allow(clippy::unwrap_used, clippy::expect_used)] // a failed setup step should fail the test
 
 mod access;
 mod agents;

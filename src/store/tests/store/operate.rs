@@ -1,4 +1,4 @@
-//! An operator's changes, reading, ledger and purge.
+//! Tests for operator changes, read queries, the run history and the purge.
 
 use elpis_monitor::*;
 use elpis_store::testdb::TestDb;
@@ -28,7 +28,7 @@ async fn set_up() -> (TestDb, Store, Writer) {
     (db, store, writer("n1/console"))
 }
 
-/// A change of state of one module, as its owner commits it.
+/// Commits a status change of one module, as its owner would.
 async fn becomes(store: &Store, module: &Module, number: u64, from: Status, to: Status) {
     let state = ModuleState {
         status: to,
@@ -83,11 +83,12 @@ async fn a_check_is_added_once_forced_and_deleted() {
     let schedule =
         db.rows("SELECT utimestamp-1795000000, interval_s FROM trun_schedule ORDER BY seq").await.unwrap();
     assert_eq!(schedule, ["0|10", "60|0"]);
-    // Its name is free; positions are never used again.
+    // The name can be reused, but positions never are.
     let again = store.add_check(&w, &ping("10.0.0.1"), NOW + 70).await.unwrap();
     assert_eq!((again.name.as_str(), again.position), ("ping", 1));
 
-    // The old owner had not seen the deletion: its late change is put right by the purge.
+    // The old owner had not seen the deletion yet. The purge corrects the counts that its late status change
+    // left wrong.
     becomes(&store, &added, 2, Status::Critical, Status::Normal).await;
     let purge = writer("job/purge");
     let early = store.purge(&purge, NOW + 100).await.unwrap();
@@ -142,7 +143,7 @@ async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() 
         (overview.groups.len(), overview.groups[0].agents, overview.groups[0].shown),
         (1, 40, Shown::Critical)
     );
-    // A quarter of an hour later all are silent: one cause each.
+    // After 15 minutes all agents count as not reporting, which is a single cause per agent.
     let silent = store.overview(NOW + 901).await.unwrap();
     assert_eq!(silent.agents, [(Shown::Unknown, 40)].into());
     let problems = store.problems(NOW + 901, query).await.unwrap().problems;
@@ -172,7 +173,7 @@ async fn thousands_of_checks_are_added_and_the_overview_shows_the_worst_first() 
     assert!(store.operating_systems().await.unwrap().contains(&(9, "Windows".to_owned())));
     assert_eq!(db.rows("SELECT COUNT(*) FROM trun_schedule").await.unwrap(), ["1200"]);
 
-    // An agent's new interval moves the slots of checks that follow it.
+    // A new agent interval reschedules the checks that inherit it.
     let mut follows = ping("10.1.0.1");
     follows.module = Module { name: "follows".into(), interval_s: 0, ..follows.module };
     let follows = store.add_check(&w, &follows, NOW).await.unwrap();
@@ -303,7 +304,7 @@ async fn events_and_samples_are_read_as_written() {
     let page =
         EventFilter { agent: Some(added.agent), before: Some(events[1].id), limit: 1, ..Default::default() };
     assert_eq!(store.events(&page).await.unwrap()[0].text, "one");
-    assert_eq!(store.events(&EventFilter::default()).await.unwrap().len(), 4); // and the new agent
+    assert_eq!(store.events(&EventFilter::default()).await.unwrap().len(), 4); // includes the new-agent event
     for (search, severity, found) in [
         ("W", "", &["two"][..]),
         ("t", "critical", &["three", "two"]),
@@ -335,7 +336,7 @@ async fn the_ledger_finds_a_planted_gap_and_a_planted_double() {
     let module = store.add_check(&w, &ping("10.0.0.1"), NOW).await.unwrap();
     let first = schedule::next_slot(module.id, 10, NOW + 10);
     let slots: Vec<i64> = (0..60).map(|i| first + i * 10).collect();
-    // Slots 20 and 21 never ran; slot 40 is written by two nodes, the fence notwithstanding.
+    // Slots 20 and 21 never ran. Slot 40 is recorded by two nodes, as if fencing had failed.
     for (number, chunk) in slots.chunks(10).enumerate() {
         let name = if number % 2 == 0 { "n1/network-server" } else { "n2/network-server" };
         let mut batch = Batch::new(writer(name));
@@ -354,7 +355,7 @@ async fn the_ledger_finds_a_planted_gap_and_a_planted_double() {
     assert_eq!(store.ledger_check(from, to).await.unwrap().recorded_twice, 1);
     db.execute("UPDATE trun_ledger SET packed=X'09FF' WHERE number=99").await.unwrap();
     assert!(matches!(store.ledger_check(from, to).await, Err(StoreError::Invalid(_))));
-    // Without lists only counts are kept.
+    // With the run history disabled, only counts are stored.
     store.set_ledger(false);
     double.flush = Some(Flush { number: 100, executions: vec![(module.id, slots[41])], now: slots[41] });
     store.commit(&double).await.unwrap();
@@ -384,17 +385,17 @@ async fn the_purge_drops_what_is_old_and_keeps_months_ahead() {
     }
     store.commit(&batch).await.unwrap();
     let purge = writer("job/purge");
-    // Half a year on: new months are made, the old ones go whole.
+    // Half a year later, the purge creates new partitions and drops the old ones entirely.
     let later = clock + 180 * 86_400;
     let purged = store.purge(&purge, clock).await.unwrap();
     assert_eq!((purged.rows["tagent_data_string"], purged.rows["trun_ledger"], purged.months), (1, 1, 0));
-    // How many months that is depends on the day; samples are kept for 45 days.
+    // Samples are retained for 45 days, so the number of expired partitions depends on today's date.
     let old = format!(
         "{partitions} AND CAST(NULLIF(partition_description, 'MAXVALUE') AS SIGNED) <= {}",
         later - 45 * 86_400
     );
     let old: u32 = db.rows(&old).await.unwrap()[0].parse().unwrap();
-    assert!(old >= 2, "half a year has months that are older: {old}");
+    assert!(old >= 2, "at least two partitions should have expired after half a year: {old}");
     let purged = store.purge(&purge, later).await.unwrap();
     assert_eq!(purged.months, old);
     assert_eq!(db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["0"]);
@@ -403,7 +404,8 @@ async fn the_purge_drops_what_is_old_and_keeps_months_ahead() {
     assert!(matches!(store.purge(&stale, later).await, Err(CommitError::Fenced)));
 }
 
-/// MariaDB's thread of statistics holds its tables while months are made and dropped: the samples must not go with it.
+/// MariaDB's statistics thread may lock its tables while partitions are created and dropped. That must not
+/// cause samples to be lost.
 #[tokio::test]
 async fn months_wait_for_what_holds_the_tables_of_statistics() {
     let (db, store, w) = set_up().await;
@@ -427,7 +429,7 @@ async fn months_wait_for_what_holds_the_tables_of_statistics() {
     holder.execute("COMMIT").await.unwrap();
     purge.await.unwrap();
     assert_eq!(db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["1"]);
-    // A reader that stays is not waited for.
+    // The purge does not wait for a long-running reader.
     holder.execute("BEGIN").await.unwrap();
     holder.fetch_all("SELECT * FROM tagent_data LIMIT 1").await.unwrap();
     assert_eq!(store.purge(&writer("job/purge"), clock + 90 * 86_400).await.unwrap().months, 0);
@@ -458,7 +460,7 @@ async fn what_an_operator_keeps_for_shorter_goes_with_the_next_purge() {
         Err(CommitError::NotDone(StoreError::Invalid(_)))
     ));
     db.execute("UPDATE tconfig SET value='soon' WHERE token='string_purge'").await.unwrap();
-    assert_eq!(store.keep_days().await.unwrap(), KeepDays { texts: 7, ..keep }, "as by default");
+    assert_eq!(store.keep_days().await.unwrap(), KeepDays { texts: 7, ..keep }, "an invalid value should fall back to the default");
 }
 
 #[tokio::test]
@@ -475,7 +477,7 @@ async fn a_name_is_a_name_and_an_id_says_so() {
         let found = store.agent_called(key, 0).await.unwrap();
         assert_eq!(found.map_or(0, |row| row.agent.id.0), id, "{key}");
     }
-    // To look at one, a bare id does where nobody is called so.
+    // Read-only lookups accept a bare ID if no agent has it as its name.
     assert_eq!(store.agent("4", 0).await.unwrap().map(|row| row.agent.id.0), Some(4));
     assert!(store.agent_called("twin", 0).await.unwrap_err().to_string().contains("a, b"));
 }
@@ -489,7 +491,8 @@ async fn months_tell_how_quickly_numbers_grow() {
     db.execute("INSERT INTO tagent (id_agent, name, alias, shard, `interval`) VALUES (1, 'a', 'a', 0, 300)")
         .await
         .unwrap();
-    // A number each five minutes, one each minute, a text and one that comes when it likes.
+    // A numeric module with a five-minute interval, one with a one-minute interval, a text module and an
+    // asynchronous module.
     db.execute(
         "INSERT INTO tagent_module (id_agent_module, id_agent, position, name, id_type_module, module_interval) VALUES \
          (1, 1, 0, 'n', 1, 0), (2, 1, 1, 'm', 1, 60), (3, 1, 2, 't', 3, 0), (4, 1, 3, 'x', 22, 0)",

@@ -1,4 +1,4 @@
-//! The past of modules, read from rows.
+//! Tests for reading a module's history from stored samples.
 
 use elpis_monitor::graph::{Point, Window};
 use elpis_monitor::*;
@@ -14,7 +14,7 @@ fn module(id: u32, kind: &str) -> Module {
     Module { id: ModuleId(id), interval_s: 300, ..base }
 }
 
-/// The last days in partitions of 30 days each, as in use.
+/// Splits the last `days` days of the sample table into 30-day partitions, as in production.
 async fn in_months(db: &TestDb, days: i64) {
     let part = |n: i64| format!("PARTITION p{n} VALUES LESS THAN ({})", NOW - days * DAY + n * 30 * DAY);
     let parts: Vec<String> = (0..=days / 30).map(part).collect();
@@ -26,12 +26,12 @@ async fn in_months(db: &TestDb, days: i64) {
     .unwrap();
 }
 
-/// Prints how long it takes: docs/measurements.md.
+/// Prints the query times that are recorded in `docs/measurements.md`.
 #[tokio::test]
 async fn a_year_is_read_sample_by_sample() {
     let db = TestDb::durable().await.unwrap();
     in_months(&db, 365).await;
-    // Values from 0 to 99 in turns, one every five minutes.
+    // One sample every five minutes, with values that cycle from 0 to 99.
     let rows = "INSERT INTO tagent_data SELECT 1";
     db.execute(&format!("{rows}, {NOW}-300*seq, 0, seq MOD 100 FROM seq_1_to_{}", 365 * 288)).await.unwrap();
     let (store, module) = (db.store().await.unwrap(), module(1, "generic_data"));
@@ -50,7 +50,7 @@ async fn a_year_is_read_sample_by_sample() {
         }
         times.sort();
         println!("graph of {name}: p50 {:.1?}, max {:.1?}", times[4], times[8]);
-        // Far from what it takes, but not from what holding or sorting all rows would.
+        // The limit is far above the normal time, but buffering or sorting all rows would come close to it.
         assert!(times[4] < Duration::from_secs(5), "{name}: {times:?}");
     }
 }
@@ -74,12 +74,14 @@ async fn what_is_missing_in_the_past_is_said() {
     let past = async |module: &Module| store.past().past(module, week).await.unwrap();
 
     let found = past(&module(1, "generic_data")).await;
-    // The first one is too old to be carried in; each is known to be silent after a day and two intervals.
+    // The first sample is too old to be carried into the window. A module is known to have stopped reporting
+    // a day and two intervals after its last sample.
     let values: Vec<(i64, f64)> = found.graph.points().iter().map(|p| (NOW - p.from, p.mean)).collect();
     assert_eq!(values, [(5 * DAY, 4.0), (DAY, 5.0)]);
     let before_now = |spans: &[(i64, i64)]| spans.iter().map(|(a, b)| (NOW - a, NOW - b)).collect::<Vec<_>>();
     assert_eq!(before_now(&found.unknown), [(4 * DAY - 600, DAY), (1000, 100)]);
-    // With the agent's interval, of ten minutes; and a module that sends when it likes is never silent.
+    // This module inherits the agent's interval of ten minutes. An asynchronous module never counts as not
+    // reporting.
     let own = Module { interval_s: 0, ..module(1, "generic_data") };
     assert_eq!(before_now(&past(&own).await.unknown)[0], (4 * DAY - 1200, DAY));
     assert_eq!(past(&module(2, "async_data")).await.unknown, []);
@@ -87,7 +89,7 @@ async fn what_is_missing_in_the_past_is_said() {
     assert_eq!(past(&unsaved).await.unknown, []);
     assert_eq!(past(&module(3, "generic_data")).await.graph.points(), []);
 
-    // Texts are counted.
+    // For text modules, the graph shows the number of samples.
     let texts = [(900, "a"), (800, "b"), (DAY, "c")]
         .map(|(before, text)| format!("(4, {}, 0, '{text}')", NOW - before));
     db.execute(&format!("INSERT INTO tagent_data_string VALUES {}", texts.join(", "))).await.unwrap();

@@ -1,4 +1,4 @@
-//! What operators have deleted before its time, and maintenance on demand.
+//! Tests for manual purges ahead of the retention period, and for on-demand housekeeping.
 
 use elpis_monitor::{AgentId, GroupId, ModuleType};
 use elpis_store::testdb::TestDb;
@@ -7,7 +7,8 @@ use elpis_store::*;
 const DAY: i64 = 86_400;
 const NOW: i64 = 1_795_000_000;
 
-/// Agents 1 and 2 in groups 10 and 11, each with a numeric module (1, 3), a text (2, 4), 3,000 numbers, 20 texts, 4 events.
+/// Creates agents 1 and 2 in groups 10 and 11. Each has a numeric module (1, 3), a text module (2, 4), 3,000
+/// numeric samples, 20 text samples and 4 events.
 async fn world() -> (TestDb, Store, Writer, Writer) {
     let db = TestDb::fresh().await.unwrap();
     for sql in [
@@ -29,13 +30,13 @@ async fn world() -> (TestDb, Store, Writer, Writer) {
     store.register(&console).await.unwrap();
     let job = Writer::of_job("purge", 1);
     store.take_job(&job, "Deletes", "n1").await.unwrap();
-    // Nothing goes by itself.
+    // Disable automatic retention.
     let keep = KeepDays { samples: 0, texts: 0, events: 0 };
     store.ordered(&console, &SetKeepDays(keep), NOW).await.unwrap();
     (db, store, console, job)
 }
 
-/// Numbers, texts and events of each agent.
+/// Returns the number of numeric samples, text samples and events of each agent.
 async fn left(db: &TestDb) -> Vec<String> {
     let of = |table: &str, agent: i32| {
         format!(
@@ -68,7 +69,7 @@ async fn what_was_counted_goes_and_nothing_else() {
     assert_eq!(count(of(Some(1), None, None)).await, (2000, 10, 1));
     assert_eq!(count(of(None, Some(11), None)).await, (2000, 10, 1));
     assert_eq!(count(of(None, None, Some("generic_data_string"))).await, (0, 20, 0));
-    assert_eq!(count(of(Some(1), Some(11), None)).await, (0, 0, 0), "both have to apply");
+    assert_eq!(count(of(Some(1), Some(11), None)).await, (0, 0, 0), "both filters must match");
     for (agent, days) in [(None, 10), (Some(AgentId(1)), 0), (Some(AgentId(1)), 36_501)] {
         assert!(matches!(PurgeOf::new(agent, None, None, days, NOW), Err(StoreError::Invalid(_))));
     }
@@ -76,8 +77,8 @@ async fn what_was_counted_goes_and_nothing_else() {
     let first = of(Some(1), None, None);
     let counted = store.count_purge(&first).await.unwrap();
     store.ordered(&console, &order(first, counted), NOW).await.unwrap();
-    assert!(store.job(&job).await.unwrap().asked > 0, "it begins now");
-    assert_eq!(left(&db).await, ["3000|20|4", "3000|20|4"], "the job does it");
+    assert!(store.job(&job).await.unwrap().asked > 0, "a purge run should be requested immediately");
+    assert_eq!(left(&db).await, ["3000|20|4", "3000|20|4"], "nothing should be deleted until the job runs");
     let said = db.rows("SELECT summary FROM taudit ORDER BY id_audit DESC LIMIT 1").await.unwrap();
     assert_eq!(said, ["data older than 10 days of agent a deleted: 2000 numbers, 10 texts, 1 events"]);
 
@@ -85,7 +86,7 @@ async fn what_was_counted_goes_and_nothing_else() {
     assert_eq!((purged.rows["tagent_data"], purged.more), (2000, false));
     assert_eq!(left(&db).await, ["1000|10|3", "3000|20|4"]);
 
-    // It is done once: what comes later for the same time stays.
+    // A manual purge runs only once: samples that arrive later for the same period are kept.
     db.execute(&format!("INSERT INTO tagent_data VALUES (1, {NOW} - 20 * {DAY}, 0, 1)")).await.unwrap();
     store
         .ordered(&console, &order(of(None, None, Some("remote_icmp")), PurgeCount::default()), NOW)
@@ -106,7 +107,7 @@ async fn maintenance_runs_once_at_a_time() {
     };
     let nobody = run(true, false).await.unwrap_err();
     assert!(nobody.contains("no worker has taken it yet"), "{nobody}");
-    assert_eq!(store.job(&purge).await.unwrap().asked, 0, "all of it, or nothing");
+    assert_eq!(store.job(&purge).await.unwrap().asked, 0, "a rejected request must not trigger any job");
     let compaction = Writer::of_job(COMPACTION, 1);
     store.take_job(&compaction, "Thins out", "n1").await.unwrap();
     assert_eq!(run(true, false).await.unwrap(), MAINTENANCE);
@@ -116,7 +117,7 @@ async fn maintenance_runs_once_at_a_time() {
         store.begin_job(&purge, NOW).await.unwrap();
     }
     assert_eq!(run(false, true).await.unwrap(), ["purge"]);
-    assert!(store.job(&purge).await.unwrap().asked > 0, "once more afterwards");
+    assert!(store.job(&purge).await.unwrap().asked > 0, "another run should be queued after the current one");
     for job in [&purge, &compaction] {
         store.begin_job(job, NOW).await.unwrap();
         store.end_job(job, 5, &Ok("done".into())).await.unwrap();

@@ -1,4 +1,4 @@
-//! Migrations, and every statement prepared against the migrated database.
+//! Tests for migrations, and that every statement can be prepared against the migrated database.
 
 use elpis_store::testdb::{TestDb, statements};
 use elpis_store::{Migrated, StoreError, migrate};
@@ -40,7 +40,7 @@ async fn an_interrupted_migration_is_begun_anew() {
     db.execute("UPDATE _sqlx_migrations SET success=0 WHERE version=3").await.unwrap();
     let done = migrate(&db.endpoint()).await.unwrap();
     assert_eq!((done.from, done.to), (Some(2), 12));
-    // Whoever works on its old shard or its new one is told.
+    // The owners of both the old and the new shard are notified.
     let moved = db.rows("SELECT CONCAT(name, ':'), shard FROM tagent").await.unwrap();
     let shard = elpis_monitor::Shard::of_agent("web").number();
     assert_eq!(moved, [format!("web:|{shard}")]);

@@ -1,14 +1,16 @@
-//! `docs/schema.md` says what a migrated database holds. `UPDATE=1 cargo test --workspace --test schema_doc` writes it.
+//! Checks that `docs/schema.md` matches a migrated database. To regenerate it, run `UPDATE=1 cargo test
+//! --workspace --test store schema_doc`.
 
 use elpis_store::testdb::TestDb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-/// A sentence for each table, some words for each column, in the order in which the document shows the tables.
+/// Descriptions of all tables and columns, in the order in which the document lists the tables.
 const WORDS: &str = include_str!("schema_words.txt");
 const PLACE: &str = "../../docs/schema.md";
 
-/// Columns that name a row of another table. There are no foreign keys: writers lock rows in one fixed order instead.
+/// Columns that reference another table, with that table. There are no foreign keys: writers lock rows in a
+/// fixed order instead.
 const NAMES: [(&str, &str); 8] = [
     ("id_agent", "tagent"),
     ("id_agent_module", "tagent_module"),
@@ -32,14 +34,14 @@ fn words() -> Vec<Table> {
         if let Some((name, sentence)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] ")) {
             tables.push(Table { name, sentence, columns: BTreeMap::new() });
         } else {
-            let (column, text) = line.split_once(": ").unwrap_or_else(|| panic!("no words: {line}"));
-            assert!(tables.last_mut().unwrap().columns.insert(column, text).is_none(), "twice: {line}");
+            let (column, text) = line.split_once(": ").unwrap_or_else(|| panic!("schema_words.txt: expected `column: description`, but found: {line}"));
+            assert!(tables.last_mut().unwrap().columns.insert(column, text).is_none(), "schema_words.txt: duplicate column: {line}");
         }
     }
     tables
 }
 
-/// Rows of a query as lists of texts.
+/// Runs a query and returns each row as a list of strings.
 async fn rows(db: &TestDb, sql: &str) -> Vec<Vec<String>> {
     let rows = db.rows(sql).await.unwrap();
     rows.iter().map(|row| row.split('|').map(str::to_owned).collect()).collect()
@@ -86,12 +88,12 @@ async fn document(db: &TestDb) -> String {
         let mut rest: BTreeSet<&str> = table.columns.keys().copied().collect();
         for column in columns.iter().filter(|column| column[0] == table.name) {
             let words = table.columns.get(column[1].as_str());
-            let words = words.unwrap_or_else(|| panic!("schema_words.txt: no {}.{}", column[0], column[1]));
+            let words = words.unwrap_or_else(|| panic!("schema_words.txt has no description of {}.{}", column[0], column[1]));
             rest.remove(column[1].as_str());
             let null = if column[3] == "YES" && !view { ", may be NULL" } else { "" };
             writeln!(text, "| {} | {}{null} | {words} |", column[1], column[2]).unwrap();
         }
-        assert!(rest.is_empty(), "schema_words.txt: {} has no {rest:?}", table.name);
+        assert!(rest.is_empty(), "schema_words.txt describes columns that {} does not have: {rest:?}", table.name);
         let keys: Vec<String> = keys
             .iter()
             .filter(|key| key[0] == table.name)
@@ -108,7 +110,7 @@ async fn document(db: &TestDb) -> String {
     text
 }
 
-/// Tables with their primary keys, and which names rows of which.
+/// Returns a Mermaid diagram of the tables and the references between them.
 fn diagram(tables: &[Table], columns: &[Vec<String>], kinds: &BTreeMap<String, String>) -> String {
     let mut text = String::from("```mermaid\nerDiagram\n");
     for column in columns.iter().filter(|column| kinds[&column[0]] != "VIEW") {
@@ -136,5 +138,5 @@ async fn the_document_shows_the_schema_as_it_is() {
         std::fs::write(PLACE, &text).unwrap();
     }
     let stands = std::fs::read_to_string(PLACE).unwrap_or_default();
-    assert!(stands == text, "docs/schema.md is stale: UPDATE=1 cargo test --workspace --test schema_doc");
+    assert!(stands == text, "docs/schema.md is out of date; run UPDATE=1 cargo test --workspace --test store schema_doc");
 }

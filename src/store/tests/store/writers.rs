@@ -1,4 +1,4 @@
-//! Several writers at once, and a COMMIT whose answer is lost.
+//! Tests for concurrent writers, and for a COMMIT whose response is lost.
 
 use elpis_monitor::*;
 use elpis_store::testdb::TestDb;
@@ -66,7 +66,7 @@ async fn writers_that_share_agents_in_any_order_never_deadlock() {
             }
         }));
     }
-    // An operator in between: creates and deletes modules of the same agents, one by one and many at once.
+    // Meanwhile, an operator creates modules of the same agents in bulk and deletes them one by one.
     for round in 0..15u32 {
         let many: Vec<_> = (0..20).map(|i| check(i * 7 + round, &format!("m{round}"))).collect();
         let added = store.add_checks(&console, &many, 1).await.unwrap();
@@ -90,7 +90,8 @@ async fn deadlocks(db: &TestDb) -> u64 {
     row.rsplit('|').next().unwrap().parse().unwrap()
 }
 
-/// Passes bytes on; once armed, a COMMIT reaches the server and its answer never comes back.
+/// Forwards connections to the server. Once `armed` is set, the next COMMIT reaches the server but its
+/// response is dropped.
 async fn proxy(listener: UnixListener, to: PathBuf, armed: Arc<AtomicBool>) {
     loop {
         let (client, _) = listener.accept().await.unwrap();
@@ -124,8 +125,8 @@ async fn proxy(listener: UnixListener, to: PathBuf, armed: Arc<AtomicBool>) {
     }
 }
 
-/// Servers hand all of these to other threads.
-#[allow(dead_code)] // it only has to compile
+/// Checks that these futures are `Send`, because services move them between threads.
+#[allow(dead_code)] // compile-time check only
 fn futures_are_send(store: &'static Store, w: &'static Writer, b: &'static Batch, check: &'static NewCheck) {
     fn send(_: impl Future + Send) {}
     let agent: &'static Agent = Box::leak(Box::default());
@@ -174,7 +175,8 @@ async fn a_commit_without_an_answer_is_unknown_and_counts_once() {
     assert_eq!(store.commit(&batch).await.unwrap(), Committed::AlreadyDone);
     assert_eq!(db.rows("SELECT normal_count FROM tagent_count").await.unwrap(), ["1"]);
 
-    // Another epoch at the real address: everything goes there, and an older one is not followed back.
+    // A new epoch at the real address moves all traffic there, and switching back to an older epoch is
+    // ignored.
     let moved = Endpoint { epoch: 5, ..db.endpoint() };
     store.switch(&moved).await.unwrap();
     task.abort();

@@ -1,6 +1,6 @@
-//! A headless Chromium, spoken to by WebDriver over plain HTTP. Ends with its drop. The tests of the whole product use
-//! it, too (`tests/tests/system/browser.rs`).
-#![allow(dead_code)] // each test uses its part
+//! Headless Chromium, controlled through WebDriver over plain HTTP and stopped on drop. The system tests use
+//! it too (`tests/tests/system/browser.rs`).
+#![allow(dead_code)] // each test binary uses only some of the methods
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -14,12 +14,12 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::Instant;
 
-/// Longest wait for a page to say something.
+/// Maximum wait for chromedriver to respond or for a page to show the expected text.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) struct Driver {
     _child: Child,
-    /// Kept open: the driver ends when nobody reads it.
+    /// Standard output of chromedriver, which exits if this pipe is closed.
     _output: Lines<BufReader<ChildStdout>>,
     port: u16,
     session: String,
@@ -28,7 +28,8 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Pictures go to `target/artefacts` under this name. `None` = there is no browser on this machine.
+    /// Starts a browser that saves screenshots in `target/artefacts/<name>`. Returns `None` if no browser is
+    /// available on this machine.
     pub(crate) async fn start(name: &str) -> Option<Driver> {
         let mut child = Command::new("chromedriver")
             .arg("--port=0")
@@ -109,7 +110,7 @@ impl Driver {
     async fn element(&self, css: &str) -> String {
         let found = self.ask("POST", "/element", Some(json!({"using": "css selector", "value": css}))).await;
         let id = found.as_object().and_then(|o| o.values().next()).and_then(Value::as_str);
-        id.unwrap_or_else(|| panic!("no {css}: {found}")).to_owned()
+        id.unwrap_or_else(|| panic!("no element matches {css}: {found}")).to_owned()
     }
 
     pub(crate) async fn fill(&self, css: &str, text: &str) {
@@ -117,7 +118,7 @@ impl Driver {
         self.ask("POST", &format!("/element/{id}/value"), Some(json!({"text": text}))).await;
     }
 
-    /// On the page that asks for it.
+    /// Signs in as `admin`. The browser must be on the sign-in page.
     pub(crate) async fn sign_in(&self, password: &str) {
         self.fill("input[name=name]", "admin").await;
         self.fill("input[name=password]", password).await;
@@ -135,12 +136,12 @@ impl Driver {
         self.ask("POST", &format!("/element/{id}/value"), Some(json!({"text": keys}))).await;
     }
 
-    /// Waits until the page shows this text.
+    /// Waits until the page shows `text`.
     pub(crate) async fn wait_text(&self, text: &str) {
         self.wait_in("body", text).await;
     }
 
-    /// Waits until this part of the page shows this text.
+    /// Waits until the element that matches `css` shows `text`.
     pub(crate) async fn wait_in(&self, css: &str, text: &str) {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -151,17 +152,18 @@ impl Driver {
             if seen.contains(text) {
                 return;
             }
-            assert!(Instant::now() < deadline, "{css} never said {text:?}; it says\n{seen}");
+            assert!(Instant::now() < deadline, "timed out waiting for {css} to show {text:?}; it shows\n{seen}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
-    /// What this script returns.
+    /// Runs a script in the page and returns its result.
     pub(crate) async fn run(&self, script: &str) -> Value {
         self.ask("POST", "/execute/sync", Some(json!({"script": script, "args": []}))).await
     }
 
-    /// What this script hands to its last argument.
+    /// Runs an asynchronous script and returns the value that it passes to its callback, which is its last
+    /// argument.
     pub(crate) async fn run_async(&self, script: &str) -> Value {
         self.ask("POST", "/execute/async", Some(json!({"script": script, "args": []}))).await
     }
@@ -172,20 +174,20 @@ impl Driver {
         assert!(answer.get("error").is_none(), "{command}: {answer}");
     }
 
-    /// Size of the page's window; below 700 as on a phone.
+    /// Sets the viewport size in pixels. A width below 700 emulates a phone.
     pub(crate) async fn size(&self, width: u32, height: u32) {
         let metrics =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 700});
         self.devtools("Emulation.setDeviceMetricsOverride", metrics).await;
     }
 
-    /// `light` or `dark`, as the system would have it.
+    /// Emulates the system's preferred color scheme, `light` or `dark`.
     pub(crate) async fn prefers(&self, theme: &str) {
         let features = json!({"features": [{"name": "prefers-color-scheme", "value": theme}]});
         self.devtools("Emulation.setEmulatedMedia", features).await;
     }
 
-    /// Waits until what the script returns is good.
+    /// Waits until the result of `script` satisfies `predicate`.
     pub(crate) async fn until(
         &self,
         what: &str,
@@ -199,24 +201,24 @@ impl Driver {
             if good(&seen) {
                 return;
             }
-            assert!(Instant::now() < deadline, "not within {limit:?}: {what}; the page says {seen}");
+            assert!(Instant::now() < deadline, "timed out after {limit:?} waiting until {what}; the script returned {seen}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// Where the pictures are.
+    /// Returns the screenshot directory.
     pub(crate) fn artefacts(&self) -> &Path {
         &self.artefacts
     }
 
-    /// A picture of the window, kept as an artefact of the build.
+    /// Saves a screenshot of the window as a build artifact.
     pub(crate) async fn screenshot(&self, name: &str) {
         let picture = self.ask("GET", "/screenshot", None).await;
         std::fs::write(self.artefacts.join(format!("{name}.png")), base64(picture.as_str().unwrap()))
             .unwrap();
     }
 
-    /// What the browser itself found wrong.
+    /// Returns the errors in the browser's console log.
     pub(crate) async fn complaints(&self) -> Vec<String> {
         let log = self.ask("POST", "/se/log", Some(json!({"type": "browser"}))).await;
         let severe = log.as_array().unwrap().iter().filter(|entry| entry["level"] == "SEVERE");
@@ -229,7 +231,7 @@ impl Driver {
 }
 
 impl Drop for Driver {
-    /// A test that fails leaves no browser behind.
+    /// Closes the browser if the test is failing, so that no process is left running.
     fn drop(&mut self) {
         if std::thread::panicking()
             && let Ok(mut stream) = std::net::TcpStream::connect(("127.0.0.1", self.port))

@@ -1,4 +1,4 @@
-//! A site with many agents and modules, a few of them broken, as rows.
+//! Database fixtures: a site with many agents and modules, a few of which are failing.
 
 use super::node::World;
 use elpis_monitor::ModuleId;
@@ -6,7 +6,7 @@ use elpis_store::{Acknowledge, AddDowntime, PutCompound, SetUpAlerts, Writer};
 use std::fmt::Write;
 use std::ops::RangeInclusive;
 
-/// Agents that one statement inserts.
+/// Number of agents inserted per statement.
 const PART: usize = 500;
 
 const NAMES: [(&str, &str); 20] = [
@@ -32,7 +32,8 @@ const NAMES: [(&str, &str); 20] = [
     ("Package updates", ""),
 ];
 
-/// Fills the database of `world`: agents with 20 modules each. The first module of the first agent has a day of samples.
+/// Fills the database of `world` with agents that have 20 modules each. The first module of the first agent
+/// gets a day of samples.
 pub(crate) async fn fill(world: &World, agents: u32) {
     for first in (1..=agents).step_by(PART) {
         fill_agents(world, first..=agents.min(first + PART as u32 - 1)).await;
@@ -40,7 +41,7 @@ pub(crate) async fn fill(world: &World, agents: u32) {
     fill_values(world).await;
 }
 
-/// What the console of this node was given, as the database has it.
+/// Stores a custom console certificate for `node` in the database and returns its PEM, including the key.
 pub(crate) async fn certificate(world: &World, node: &str) -> String {
     let made = rcgen::generate_simple_self_signed(["elpis.example.org".to_owned()]).unwrap();
     let pem = format!("{}{}", made.cert.pem(), made.signing_key.serialize_pem());
@@ -49,7 +50,8 @@ pub(crate) async fn certificate(world: &World, node: &str) -> String {
     pem
 }
 
-/// Ways, rules, somebody who has the first problem, a downtime, and messages as they went.
+/// Adds channels, rules, an acknowledgement of the first problem, a downtime, and notifications in several
+/// delivery states.
 pub(crate) async fn alerts(world: &World) {
     let (store, now) = (world.db.store().await.unwrap(), world.now());
     let writer = Writer { name: "test/console".into(), session: 1, incarnation: 1 };

@@ -1,16 +1,17 @@
-//! Ports for servers that tests start.
+//! Port allocation for servers that tests start.
 
 use std::net::{SocketAddr, TcpListener};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Below the range from which the kernel takes ports for outgoing connections, and not those of `elpis dev`.
+/// Ports to allocate from: below the kernel's ephemeral range, and separate from the ports of `elpis dev`.
 const PORTS: Range<u16> = 12_000..20_000;
 
-/// Nobody listens there, and nobody takes it before the server does.
+/// Returns a loopback address that is not in use, and that no outgoing connection can take before the server
+/// binds it.
 pub(crate) fn free_address() -> SocketAddr {
     static ASKED: AtomicU32 = AtomicU32::new(0);
-    // Programs that test at the same time begin at different places.
+    // Test processes that run concurrently start at different offsets.
     let first = std::process::id().wrapping_mul(61);
     for _ in PORTS {
         let asked = first.wrapping_add(ASKED.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;

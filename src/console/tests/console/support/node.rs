@@ -1,5 +1,5 @@
-//! A node agent that says what a test wants, a database, and a console in between.
-#![allow(dead_code)] // each test file uses its part
+//! Test environment: a console that runs against a mock node daemon and a real database.
+#![allow(dead_code)] // each test file uses only some of the helpers
 
 use super::free_port::free_address;
 use axum::body::{Body, Bytes};
@@ -18,7 +18,8 @@ use std::time::Duration;
 use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 
-/// Cluster time of the tests minus the machine's boot clock: 2026-01-01 at start.
+/// Offset of the tests' cluster time from the machine's boot clock, in milliseconds. Boot time corresponds to
+/// 2026-01-01.
 const OFFSET_MS: i64 = 1_767_225_600_000;
 
 #[derive(Clone)]
@@ -29,18 +30,18 @@ struct Agent {
     level: Arc<Mutex<u16>>,
 }
 
-/// A console under test. Ends with its drop.
+/// A console under test, stopped on drop.
 pub(crate) struct World {
     pub(crate) db: TestDb,
     pub(crate) dir: tempfile::TempDir,
-    /// Address of its TLS port.
+    /// Address of the console's TLS port.
     pub(crate) listen: std::net::SocketAddr,
-    /// What the node agent answers.
+    /// Cluster status that the mock node daemon returns.
     pub(crate) status: Arc<Mutex<Value>>,
     pub(crate) map: Arc<Mutex<Map>>,
     /// Whether the node holds a lease.
     pub(crate) lease: Arc<Mutex<bool>>,
-    /// The lowest feature level of the cluster's nodes.
+    /// Lowest compatibility level among the cluster's nodes.
     pub(crate) level: Arc<Mutex<u16>>,
     stop: CancellationToken,
 }
@@ -52,12 +53,13 @@ impl Drop for World {
 }
 
 impl World {
-    /// Node agent, database and console, ready for requests. The administrator has chosen the password.
+    /// Starts the node daemon, database and console, and waits until they are ready. The administrator's
+    /// password does not need to be changed.
     pub(crate) async fn start() -> World {
         World::started(true).await
     }
 
-    /// As a machine starts for the first time: the administrator's password was made by it.
+    /// Starts as on a machine's first boot: the administrator's password is generated and must be changed.
     pub(crate) async fn start_anew() -> World {
         World::started(false).await
     }
@@ -94,7 +96,7 @@ impl World {
         let config = ConsoleConfig {
             listen,
             admin_password_stands,
-            // Nobody listens there.
+            // Nothing listens on this port.
             updates: Some("http://127.0.0.1:1/elpis.iso".into()),
             has_screen: true,
             readers: Some(dir.path().join("read/api.sock")),
@@ -107,7 +109,7 @@ impl World {
         world
     }
 
-    /// The database has moved (to where it is), or is on its way.
+    /// Simulates a database failover by raising the epoch. The endpoint stays the same.
     pub(crate) fn move_database(&self) {
         let mut map = self.map.lock().unwrap();
         map.revision += 1;
@@ -118,22 +120,22 @@ impl World {
         self.dir.path().join("run/api.sock")
     }
 
-    /// Cluster time in Unix seconds.
+    /// Returns the cluster time in Unix seconds.
     pub(crate) fn now(&self) -> i64 {
         (boottime_ms() + OFFSET_MS) / 1000
     }
 
-    /// The first user's password, once he can sign in.
+    /// Waits until the first user can sign in, and returns that user's password.
     pub(crate) async fn password(&self) -> String {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         while self.db.rows("SELECT COUNT(*) FROM tuser").await.unwrap() != ["1"] {
-            assert!(tokio::time::Instant::now() < deadline, "no first user");
+            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the first user to be created");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         std::fs::read_to_string(self.dir.path().join("admin.password")).unwrap().trim().to_owned()
     }
 
-    /// Waits until changes are possible.
+    /// Waits until the console accepts changes.
     async fn ready(&self) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         loop {
@@ -143,13 +145,14 @@ impl World {
             {
                 return;
             }
-            assert!(tokio::time::Instant::now() < deadline, "the console did not get ready");
+            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the console to become writable");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 }
 
-/// One request to a unix socket: status and body.
+/// Sends one request to a Unix socket and returns the status and body. The status is 0 if the connection
+/// fails.
 pub(crate) async fn ask(socket: &std::path::Path, method: &str, path: &str, body: &str) -> (u16, String) {
     use http_body_util::{BodyExt, Full};
     let Ok(stream) = tokio::net::UnixStream::connect(socket).await else { return (0, String::new()) };
@@ -189,10 +192,10 @@ fn routes(agent: Agent) -> Router {
         .with_state(agent)
 }
 
-/// Knows one folder.
+/// Mocks the backup destination test, which succeeds for only one destination.
 async fn look(body: Bytes) -> Json<Value> {
     let asked: Value = serde_json::from_slice(&body).unwrap();
-    assert!(asked["look"] == true, "the console makes no backups by itself: {asked}");
+    assert!(asked["look"] == true, "the console must only test the destination, not create a backup: {asked}");
     Json(match asked["folder"].as_str() {
         Some("s3://site/elpis") => json!({ "done": "s3://site/elpis can be used" }),
         _ => json!({ "failed": "its <drive> is gone" }),
@@ -207,7 +210,7 @@ async fn drain(body: Bytes) -> (StatusCode, Json<Value>) {
     }
 }
 
-/// Gives n2 a console and nothing else.
+/// Mocks a role change. Accepts only the request that leaves n2 with just the console role.
 async fn roles(body: Bytes) -> (StatusCode, Json<Value>) {
     match serde_json::from_slice::<Value>(&body).unwrap() {
         asked if asked == json!({ "node": "n2", "roles": "console" }) => (StatusCode::OK, Json(json!({}))),
@@ -215,7 +218,7 @@ async fn roles(body: Bytes) -> (StatusCode, Json<Value>) {
     }
 }
 
-/// Takes words that begin with "right".
+/// Mocks adding a node. Accepts join codes that start with "right".
 async fn accept(State(agent): State<Agent>, body: Bytes) -> (StatusCode, Json<Value>) {
     let asked: Value = serde_json::from_slice(&body).unwrap();
     if !asked["words"].as_str().unwrap().starts_with("right") {
@@ -230,7 +233,7 @@ fn no(why: &str) -> (StatusCode, Json<Value>) {
     (StatusCode::UNPROCESSABLE_ENTITY, Json(json!({ "version": VERSION, "error": why })))
 }
 
-/// Takes what begins with an I.
+/// Mocks an image upload. Accepts any body that starts with `I`.
 async fn image(body: Bytes) -> (StatusCode, Json<Value>) {
     match body.first() {
         Some(b'I') => (StatusCode::OK, Json(json!({ "version": "2", "sha256": "ab", "bytes": body.len() }))),
@@ -291,7 +294,7 @@ async fn watch(State(agent): State<Agent>) -> Body {
     Body::from_stream(frames)
 }
 
-/// A status as three healthy nodes give it, with one failover behind them.
+/// Returns the status of a cluster with three healthy nodes and one earlier failover.
 pub(crate) fn healthy() -> Value {
     let services =
         json!({"tentacle-server": "up", "data-server": "up", "network-server": "up", "console": "up"});

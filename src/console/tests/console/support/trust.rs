@@ -1,4 +1,4 @@
-//! TLS as a browser has it that trusts one certificate: the console's own. The tests of the whole product use it, too.
+//! TLS client that trusts only the console's own certificate. The system tests use it too.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

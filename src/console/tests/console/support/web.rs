@@ -1,4 +1,5 @@
-//! A browser without eyes: one TLS connection that trusts the console's own certificate and keeps its cookie.
+//! Minimal HTTPS client: one TLS connection that trusts the console's own certificate and stores the session
+//! cookie.
 
 use super::node::World;
 use super::trust;
@@ -47,7 +48,7 @@ impl Web {
         Web { sender, connector, to: world.listen, cookie: String::new() }
     }
 
-    /// The same, signed in as the first user.
+    /// Opens a connection and signs in as the first user.
     pub(crate) async fn signed_in(world: &World) -> Web {
         let mut web = Web::open(world).await;
         let form = format!("name=admin&password={}&next=%2F", world.password().await);
@@ -60,7 +61,8 @@ impl Web {
         self.send("GET", path, "", &[]).await
     }
 
-    /// Asks until the answer holds this text: the console looks at the node agent now and then.
+    /// Polls `path` until the response contains `expected`. Polling is needed because the console refreshes
+    /// the node daemon's status only periodically.
     pub(crate) async fn until(&mut self, path: &str, part: &str) -> String {
         let begin = Instant::now();
         loop {
@@ -68,7 +70,7 @@ impl Web {
             if text.contains(part) {
                 return text;
             }
-            assert!(begin.elapsed() < SOON, "no {part:?} on {path}: {text}");
+            assert!(begin.elapsed() < SOON, "timed out waiting for {part:?} on {path}: {text}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -91,7 +93,7 @@ impl Web {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        // A refused body ends the connection.
+        // The server closes the connection after it rejects a request body.
         if self.sender.ready().await.is_err() {
             self.sender = connect(&self.connector, self.to).await;
         }

@@ -1,4 +1,4 @@
-//! One rule on one module: its stored state, its mode, forced firing, aggregates, and how it is listed.
+//! Tests for a rule on a single module: its stored state, mode, forced firing, aggregates and listing.
 
 use super::*;
 
@@ -35,7 +35,7 @@ async fn the_detail_of_a_state_is_ignored_once_an_earlier_release_has_changed_th
     world.db.execute("UPDATE talert_template_modules SET firings=2").await.unwrap();
     assert_eq!(world.stored_state(&module).await.detail, None);
 
-    // During a rolling update the table does not exist yet.
+    // During a rolling update, the table may not exist yet.
     world.db.execute("DROP TABLE talert_state").await.unwrap();
     let batch = Batch { alerts: batch.alerts, ..world.batch() };
     world.store.commit(&batch).await.unwrap();

@@ -1,9 +1,9 @@
-//! Every channel that got a trigger gets one resolve, whatever ends the problem.
+//! Tests that every channel that received a trigger gets exactly one resolve, however the problem ends.
 
 use super::*;
 
 impl World {
-    /// Channel, state and resolution of all resolves.
+    /// Returns the channel, state and resolution of every resolve notification.
     async fn resolves(&self) -> Vec<String> {
         let sql = "SELECT id_alert_action, state, COALESCE(JSON_VALUE(news, '$.resolution'), '') FROM tmessage \
             WHERE kind='recovered' ORDER BY id_agent_module, id_alert_action";
@@ -35,7 +35,7 @@ async fn deleting_a_module_or_an_agent_resolves_its_alerts_and_cancels_their_esc
     let due: Vec<_> = due.iter().map(|one| (one.way, one.kind, one.news.module.as_str())).collect();
     assert_eq!(due, [(1, MessageKind::Fired, "first"), (1, MessageKind::Recovered, "first")]);
 
-    // The data server has not read of the deletion yet, and stores the same alert and a new one.
+    // The data server has not seen the deletion yet, so it stores the same alert again, plus a new one.
     world.store.ordered(&world.operator, &DeleteAgent(second.agent), NOW).await.unwrap();
     world.fires(&first, 1, 0, 0).await;
     world.fires(&second, 1, 0, 0).await;
@@ -103,7 +103,7 @@ async fn removing_a_channel_from_a_rule_cancels_its_pending_escalation() {
 }
 
 impl World {
-    /// Makes one attempt for all due messages, through `channel`.
+    /// Records one delivery attempt through `channel` for all due notifications, and returns their IDs.
     async fn attempt(&self, channel: u32, fate: Fate) -> Vec<u64> {
         let due = self.store.due_messages(&self.worker, NOW_MS, &[]).await.unwrap();
         let ids: Vec<u64> = due.iter().map(|one| one.id).collect();
@@ -120,7 +120,7 @@ impl World {
         self.store.commit(&batch).await.unwrap();
     }
 
-    /// Channel and kind of the messages that are due.
+    /// Returns the channel and kind of each due notification.
     async fn due(&self) -> Vec<(u32, MessageKind)> {
         let due = self.store.due_messages(&self.worker, NOW_MS, &[]).await.unwrap();
         due.iter().map(|one| (one.way, one.kind)).collect()

@@ -1,4 +1,4 @@
-//! Old events move, too, and are read as before.
+//! Tests that old events are archived too, and that queries return the same results afterwards.
 
 use super::*;
 use elpis_store::testdb::statements;
@@ -8,8 +8,8 @@ const EVENTS: &str = "SELECT id_event, utimestamp, id_agent, id_agent_module, id
     severity, event, data, module_status, source FROM tevent ORDER BY 1, 2";
 const COUNT: &str = "SELECT COUNT(*) FROM tevent";
 
-/// Modules 1 to 5 of an agent that were unknown every eight days, for a day, and all that was said of them in 200 days. Module 5
-/// is critical since 100 days. No samples.
+/// Creates an agent with modules 1 to 5, 200 days of events and no samples. Modules 1 to 4 were unknown for
+/// one day in every eight. Module 5 has been critical for 100 days.
 async fn world() -> World {
     let mut world = super::world().await;
     let main = &world.main;
@@ -45,7 +45,7 @@ impl World {
         db.rows(&format!("{COUNT} WHERE {what}")).await.unwrap()[0].parse().unwrap()
     }
 
-    /// Both databases as one.
+    /// Returns the sorted, deduplicated events of both databases.
     async fn all_events(&self) -> Vec<String> {
         let mut all = self.main.rows(EVENTS).await.unwrap();
         all.extend(self.old.rows(EVENTS).await.unwrap());
@@ -55,7 +55,8 @@ impl World {
     }
 }
 
-/// Everything that is read of events, in times before, across and behind the seam.
+/// Returns the results of every kind of event query, in windows before, across and after the archive
+/// boundary.
 async fn read(db: &TestDb) -> Vec<String> {
     let store = db.store().await.unwrap();
     let mut found = Vec::new();
@@ -74,7 +75,7 @@ async fn read(db: &TestDb) -> Vec<String> {
     let searched = EventFilter { search: "0 of".into(), severity: "warning".into(), ..filter.clone() };
     let of_kind = EventFilter { kind: "states".into(), limit: 50, ..filter.clone() };
     for mut filter in [filter, of_agent, searched, of_kind] {
-        // Page by page.
+        // Read all pages.
         for _ in 0..30 {
             let EventList { mut rows, away, .. } = store.event_list(&filter).await.unwrap();
             assert!(!away);
@@ -104,28 +105,30 @@ async fn events_of_both_databases_are_read_as_those_of_one() {
             assert_eq!(seen, whole, "{when}");
         }
     };
-    same("before anything moves").await;
+    same("before archiving").await;
     let old = format!("utimestamp<{}", NOW - 30 * DAY);
     let count = world.events(&world.main, &old).await;
     let moved = world.run(NOW).await.unwrap();
     assert_eq!((moved.events_copied, moved.events_deleted, moved.more), (count as u64, 0, false));
     assert_eq!(world.events(&world.old, "1").await, count);
-    same("while both have them").await;
+    same("while the events are in both databases").await;
     assert!(world.run(NOW + DAY / 2).await.unwrap().waits);
 
     let moved = world.run(NOW + DAY + 60).await.unwrap();
-    // The last state of each module, and the trouble that goes on.
+    // The last state change of each module stays in the main database, and so do the events of the ongoing
+    // problem.
     assert_eq!((moved.events_deleted, world.events(&world.main, &old).await), (count as u64 - 6, 6));
-    same("once they have moved").await;
+    same("after archiving").await;
     let store = world.main.store().await.unwrap();
     let list = store.event_list(&EventFilter { limit: 90, ..EventFilter::default() }).await.unwrap();
-    assert!(!list.went_back && list.rows.iter().all(|row| !row.moved), "the newest are here");
+    assert!(!list.went_back && list.rows.iter().all(|row| !row.moved), "the newest events should come from the main database");
     let all = store.event_list(&EventFilter { limit: 900, ..EventFilter::default() }).await.unwrap();
     assert_eq!((all.went_back, all.rows.iter().filter(|row| row.moved).count()), (true, count as usize - 6));
     let progress = world.progress().await;
     assert_eq!((progress.events.moved, progress.events.copied), (NOW - 30 * DAY, NOW - 29 * DAY + 60));
 
-    // Archiving ends and the hold is released: the purge deletes by its own days what is in both.
+    // After archiving stops and the hold is released, the purge applies the normal retention to events that
+    // are in both databases.
     let world = World { settings: History { event_days: 0, ..world.settings.clone() }, ..world };
     world.set().await;
     let purge = Writer::of_job("purge", 1);
@@ -134,7 +137,7 @@ async fn events_of_both_databases_are_read_as_those_of_one() {
     world.store.purge(&purge, NOW - 22 * DAY + 60).await.unwrap();
     assert_eq!(world.events(&world.main, &format!("utimestamp<{}", NOW - 29 * DAY)).await, 0);
     for (seen, whole) in read(&world.main).await.iter().zip(&whole) {
-        assert_eq!(seen, whole, "after the end of the move");
+        assert_eq!(seen, whole, "after archiving has stopped");
     }
 }
 
@@ -143,7 +146,8 @@ async fn what_people_work_on_stays_and_follows_its_copy() {
     let world = world().await;
     let console = Writer { name: "n1/console".into(), session: 1, incarnation: 3 };
     world.store.register(&console).await.unwrap();
-    // The oldest ones: in process, with a note, and one that is validated once it has been copied.
+    // Among the oldest events, one is in progress, one has a note, and one changes its status after it has
+    // been copied.
     let mark = async |id: u64, state, note: &str| {
         let order = MarkEvents { ids: vec![id], state, user: "kim".into(), note: note.into() };
         world.store.ordered(&console, &order, NOW).await
@@ -157,23 +161,23 @@ async fn what_people_work_on_stays_and_follows_its_copy() {
     assert_eq!(
         world.main.rows(few).await.unwrap(),
         ["4|2", "5|1", "6|0"],
-        "the third has changed since it was copied"
+        "the third event should stay, because it changed after it was copied"
     );
     assert_eq!(world.old.rows(few).await.unwrap(), ["4|2", "5|1", "6|0", "7|1"]);
     let why = mark(7, Some(EventState::New), "").await.unwrap_err().to_string();
     assert!(why.contains("have moved to the history database"), "{why}");
 
     mark(4, Some(EventState::Validated), "").await.unwrap();
-    // The trouble of module 5 is over.
+    // The problem of module 5 is resolved.
     world.main.execute("UPDATE tmodule_state SET status=0 WHERE id_agent_module=5").await.unwrap();
     world.run(NOW + 4 * DAY).await.unwrap();
     world.run(NOW + 6 * DAY).await.unwrap();
-    assert_eq!(world.main.rows(few).await.unwrap(), ["5|1"], "its note is here");
+    assert_eq!(world.main.rows(few).await.unwrap(), ["5|1"], "an event with a note should stay in the main database");
     assert_eq!(world.old.rows(few).await.unwrap(), ["4|1", "5|1", "6|0", "7|1"]);
     let five = "SELECT event FROM tevent WHERE id_agent_module=5";
-    assert_eq!(world.main.rows(five).await.unwrap(), ["down"], "it says in which state the module was last");
+    assert_eq!(world.main.rows(five).await.unwrap(), ["down"], "the module's last state change should stay in the main database");
 
-    // Modules that are gone have no state.
+    // A deleted module has no state to preserve.
     world.main.execute("DELETE FROM tmodule_state WHERE id_agent_module=5").await.unwrap();
     world.run(NOW + 8 * DAY).await.unwrap();
     assert_eq!(world.main.rows(five).await.unwrap().len(), 0);
@@ -213,16 +217,16 @@ async fn ended_at_any_step_events_go_on_and_none_is_lost_or_doubled() {
             }
             assert!(
                 now > NOW || world.events(&world.main, &old).await == count,
-                "none leaves on the first day"
+                "no events may be deleted on the first day"
             );
         }
     }
     assert!(ended > 50, "{ended}");
     world.run(NOW + 6 * DAY).await.unwrap();
     assert_eq!(world.all_events().await, before);
-    assert_eq!(world.events(&world.old, &old).await, count, "once each");
+    assert_eq!(world.events(&world.old, &old).await, count, "each event should be archived exactly once");
     let moved = format!("utimestamp<{}", NOW - 26 * DAY);
-    assert_eq!(world.events(&world.main, &moved).await, 6, "all that may leave has left");
+    assert_eq!(world.events(&world.main, &moved).await, 6, "all eligible events should have left the main database");
 }
 
 #[tokio::test]
@@ -232,8 +236,9 @@ async fn both_sides_delete_by_their_own_days_and_none_that_has_not_moved() {
     let purge = Writer::of_job("purge", 1);
     world.store.register(&purge).await.unwrap();
     world.store.purge(&purge, NOW).await.unwrap();
-    assert_eq!(world.events(&world.main, "1").await, before, "the history database gets them first");
-    // As a cluster that was restored from a backup: it moves nothing before somebody says so.
+    assert_eq!(world.events(&world.main, "1").await, before, "the purge must not delete events before they are archived");
+    // Simulate a cluster restored from a backup, which archives nothing until an operator re-enables
+    // archiving.
     let young = format!("utimestamp>={}", NOW - 30 * DAY);
     let count = world.events(&world.main, &young).await;
     let paused = TestDb::fresh().await.unwrap();
@@ -276,7 +281,7 @@ async fn a_history_database_of_before_learns_of_events_with_the_rights_it_has() 
     let (name, user) = (world.settings.name.clone(), format!("e{}", world.settings.name));
     let samples = format!("INSERT INTO tagent_data VALUES (7, {NOW}, 0, 1.5)");
     for sql in [
-        // As the first version made it.
+        // Revert to the schema that the first version created.
         "DROP TABLE tevent",
         "DELETE FROM tconfig WHERE token='event_purge'",
         "DELETE FROM _sqlx_migrations WHERE version>1",
@@ -294,7 +299,7 @@ async fn a_history_database_of_before_learns_of_events_with_the_rights_it_has() 
     assert!(why.contains("`elpis history test` says what it lacks"), "{why}");
     assert_eq!(make_history(&world.settings).await.unwrap(), world.settings.id);
     assert_eq!(world.count(&world.old, "1").await, 1);
-    // An interrupted migration begins anew.
+    // An interrupted migration is restarted.
     world.old.execute("UPDATE _sqlx_migrations SET success=0 WHERE version=2").await.unwrap();
     make_history(&world.settings).await.unwrap();
     assert!(world.run(NOW).await.unwrap().events_copied > 600);
@@ -321,7 +326,7 @@ async fn without_the_server_recent_events_are_there_and_old_ones_are_said_to_be_
     let store = world.main.store().await.unwrap();
     let asked = Instant::now();
     let recent = Window::new((NOW - 20 * DAY, NOW), NOW, 50).unwrap();
-    assert!(!store.past().past(&module(3), recent).await.unwrap().away, "it needs no history");
+    assert!(!store.past().past(&module(3), recent).await.unwrap().away, "a recent window should not need the history database");
     let list =
         async |limit| store.event_list(&EventFilter { limit, ..EventFilter::default() }).await.unwrap();
     assert!(!list(50).await.away);
@@ -352,7 +357,7 @@ async fn a_list_of_events_does_not_wait_for_a_history_database_that_hangs() {
     }
 }
 
-/// The next events are found by their time, however many there are.
+/// The next batch of events is found through the timestamp index, regardless of the size of the table.
 #[tokio::test]
 async fn a_block_of_events_costs_what_it_holds() {
     let world = world().await;
@@ -374,5 +379,5 @@ async fn a_block_of_events_costs_what_it_holds() {
     let read = "SELECT CAST(SUM(variable_value) AS SIGNED) FROM information_schema.session_status \
         WHERE variable_name IN ('HANDLER_READ_NEXT', 'HANDLER_READ_RND_NEXT', 'HANDLER_READ_PREV')";
     let read: i64 = sqlx::query_scalar(read).fetch_one(&mut conn).await.unwrap();
-    assert!(read < 10_000, "{read} rows");
+    assert!(read < 10_000, "the query read {read} rows");
 }

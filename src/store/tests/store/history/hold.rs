@@ -1,4 +1,5 @@
-//! Retention and downsampling leave data alone that was waiting to be archived when archiving stopped.
+//! Tests that retention and downsampling leave data untouched if it was waiting to be archived when archiving
+//! stopped.
 
 use super::{DAY, LONG, NOW, World, world};
 use elpis_store::*;
@@ -6,7 +7,8 @@ use elpis_store::*;
 const COUNTS: &str = "SELECT (SELECT COUNT(*) FROM tagent_data), (SELECT COUNT(*) FROM tagent_data_string), \
     (SELECT COUNT(*) FROM tevent)";
 
-/// Archives all three kinds, and has 100 days of each waiting in the main database.
+/// Enables archiving for numeric samples, text samples and events, with a backlog of each in the main
+/// database.
 async fn backlog() -> (World, Writer) {
     let mut world = world().await;
     for sql in [
@@ -31,7 +33,7 @@ async fn backlog() -> (World, Writer) {
     (world, job)
 }
 
-/// Runs downsampling and the purge 90 days later; returns the row counts and the purge's notice.
+/// Runs downsampling and the purge 90 days later. Returns the row counts and the purge's hold notice.
 async fn housekeeping(world: &World, job: &Writer) -> (Vec<String>, Option<String>) {
     world.store.compact(job, NOW + 90 * DAY, LONG).await.unwrap();
     let purged = world.store.purge(job, NOW + 90 * DAY).await.unwrap();
@@ -54,7 +56,7 @@ async fn stopping_archiving_holds_the_backlog_until_it_is_released() {
         let newer = format!("INSERT INTO tagent_data_string VALUES (5, {}, 0, 'after the stop')", NOW + DAY);
         world.main.execute(&newer).await.unwrap();
         let (after, notice) = housekeeping(&world, &job).await;
-        assert_eq!(after, before, "the backlog stays, and newer data expires");
+        assert_eq!(after, before, "the backlog should be kept, and newer data should expire");
         assert!(notice.unwrap().contains("elpis history release-hold"));
     }
     world.store.ordered(&job, &ReleaseRetentionHold, NOW).await.unwrap();
