@@ -1,33 +1,32 @@
 .PHONY: setup build run clean-run demo test cases test-faults test-iso bench proof faults-db fuzz sim mutants iso iso-test deb iso-manifest help
 DIR ?= .elpis-dev
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
-# As machines run it. All targets build the same one: another set of features would replace it each time.
+# Builds the production binary. All targets use the same features, because a different set would trigger a rebuild.
 PROGRAM := cargo build --release -p elpis --bin elpis --features systemd
-# Bench and proofs. With the program among the packages, they share its compiled dependencies.
+# Builds a benchmark or proof. Including the elpis package lets it share the binary's compiled dependencies.
 TOOL := cargo build --release -p elpis -p elpis-data-server -p elpis-system-tests --features elpis/systemd --example
-# Plain words for each target: `make help`.
 help:
-	@echo "make setup  install what building and testing need (apt, cargo), make the shared target folder"
-	@echo "make build  optimised build: target/release/elpis"
-	@echo "make run    build, start a cluster of three nodes in .elpis-dev and keep it until Ctrl-C (DIR=folder)"
-	@echo "make clean-run  stop such a cluster and delete its folder, and no other folder (DIR=folder)"
-	@echo "make demo   build, kill nodes of such a cluster and prove that checks moved and none ran twice"
-	@echo "make test   set up, then run what every change has to pass"
-	@echo "make cases  the rules of monitoring against their cases (ELPIS_CASES=folder takes others of the same form)"
-	@echo "make test-faults  all faults of database, links and disks, on clusters of real processes (20 min)"
-	@echo "make test-iso  builds the image, twice, and boots it: disks, encryption, updates, three machines (90 min)"
-	@echo "make bench  values and results stored in a second, memory, against their bars (20 min; ARGS=--help)"
-	@echo "            AGAINST=REV: in turns with that commit's program; prints today's figures as ratios of its"
-	@echo "            ARGS=\"--against zabbix\": in turns with Debian's Zabbix server (20 min)"
-	@echo "make proof  measures failover, moves, stalls, a third node, files, alerts and old samples (75 min; ARGS=--help)"
-	@echo "make faults-db  faults of the nodes' own database, many times, against their bars (60 min; ARGS=--help)"
-	@echo "make sim    20,000 seeds of the cluster simulator (SEEDS=20000)"
-	@echo "make mutants  build with planted bugs; fails if 500 seeds do not catch each (ONLY=name for one)"
-	@echo "make iso    the image: target/iso/elpis-VERSION.iso, boots from CD, USB stick or disk, BIOS or UEFI (as root)"
-	@echo "make iso-test  the same, packed quickly: target/iso/elpis-test.iso"
-	@echo "make deb    a Debian package for machines of your own: target/deb/elpis_VERSION_amd64.deb"
-	@echo "make iso-manifest  asks Debian anew for the packages and writes them to iso/manifest, which a release is held to (as root)"
-	@echo "make fuzz   5 minutes each of agent-file parser and Tentacle session, coverage-guided (SECONDS_EACH=300)"
+	@echo "make setup         install build and test dependencies, and create the shared target directory"
+	@echo "make build         build the optimised binary: target/release/elpis"
+	@echo "make run           build, then run a three-node cluster in .elpis-dev until Ctrl-C (DIR=directory)"
+	@echo "make clean-run     stop that cluster and delete its directory; never deletes any other (DIR=directory)"
+	@echo "make demo          build, kill nodes of a development cluster, and verify that checks fail over and none runs twice"
+	@echo "make test          run setup, then the linters and tests that every change must pass"
+	@echo "make cases         run the test cases for the monitoring rules (ELPIS_CASES=directory uses other cases)"
+	@echo "make test-faults   inject database, network and disk faults into clusters of real processes (20 min)"
+	@echo "make test-iso      build the image twice, then test booting, disks, encryption, updates and a three-node cluster (90 min)"
+	@echo "make bench         measure samples and check results stored per second, and memory, against targets (20 min; ARGS=--help)"
+	@echo "                   AGAINST=REV: alternate with that commit's binary and print the results relative to it"
+	@echo "                   ARGS=\"--against zabbix\": alternate with Debian's Zabbix server (20 min)"
+	@echo "make proof         measure failover, shard moves, stalls, adding a third node, reports, alerts and old samples (75 min; ARGS=--help)"
+	@echo "make faults-db     inject faults into the built-in database repeatedly and compare with targets (60 min; ARGS=--help)"
+	@echo "make sim           run the cluster simulator with 20,000 seeds (SEEDS=20000)"
+	@echo "make mutants       verify that the simulator catches each injected bug within 500 seeds (ONLY=name tests one)"
+	@echo "make iso           build target/iso/elpis-VERSION.iso, bootable from CD, USB drive or disk with BIOS or UEFI (requires root)"
+	@echo "make iso-test      build the image with faster compression: target/iso/elpis-test.iso"
+	@echo "make deb           build the Debian package: target/deb/elpis_VERSION_amd64.deb"
+	@echo "make iso-manifest  download current Debian packages and pin them for releases in iso/manifest (requires root)"
+	@echo "make fuzz          fuzz the report parser and the Tentacle session, coverage-guided, for 5 minutes each (SECONDS_EACH=300)"
 setup:
 	@scripts/setup
 build: setup

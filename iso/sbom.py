@@ -1,6 +1,6 @@
-"""What is inside an image, as SPDX 2.3: sbom.py TREE MANIFEST
+"""Prints an image's software bill of materials in SPDX 2.3 format: sbom.py TREE MANIFEST
 
-Nothing in it depends on the hour or the folder: the same image has the same list."""
+The output is reproducible: it does not depend on the current time or the build directory."""
 
 import hashlib
 import json
@@ -8,17 +8,17 @@ import os
 import re
 import sys
 import uuid
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import quote
 
-from inside import crates, debian, sha256
+from inside import crates, debian_packages, sha256
 
 UNKNOWN = "NOASSERTION"
 
 
-def entry(kind, name, version, **more):
-    """A package; a name of our own for it may hold letters, digits, dots and dashes."""
+def entry(kind, name, version, **fields):
+    """Returns an SPDX package entry. Its SPDX ID may contain only letters, digits, dots and hyphens."""
     return {
         "SPDXID": f"SPDXRef-{kind}-" + re.sub(r"[^A-Za-z0-9.-]", "-", name),
         "name": name,
@@ -29,7 +29,7 @@ def entry(kind, name, version, **more):
         "licenseConcluded": UNKNOWN,
         "licenseDeclared": UNKNOWN,
         "copyrightText": UNKNOWN,
-    } | more
+    } | fields
 
 
 def checksum(digest):
@@ -40,37 +40,48 @@ def purl(locator):
     return [{"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl", "referenceLocator": locator}]
 
 
-def of_debian(package):
-    at = f"pkg:deb/debian/{quote(package.name, safe='')}@{quote(package.version, safe=':')}"
-    more = {"checksums": checksum(package.digest)} if package.digest else {}
-    built_using = f", with parts of {package.built_using}" if package.built_using else ""
-    return entry("deb", package.name, package.version, supplier="Organization: Debian",
-                 sourceInfo=f"built from Debian's source package {package.source}{built_using}",
-                 externalRefs=purl(f"{at}?arch={package.architecture}&distro=bookworm"), **more)
+def debian_entry(package):
+    locator = f"pkg:deb/debian/{quote(package.name, safe='')}@{quote(package.version, safe=':')}"
+    fields = {"checksums": checksum(package.digest)} if package.digest else {}
+    built_using = f", built using {package.built_using}" if package.built_using else ""
+    return entry(
+        "deb",
+        package.name,
+        package.version,
+        supplier="Organization: Debian",
+        sourceInfo=f"built from Debian's source package {package.source}{built_using}",
+        externalRefs=purl(f"{locator}?arch={package.architecture}&distro=bookworm"),
+        **fields,
+    )
 
 
-def of_crate(crate):
-    more = {"licenseDeclared": crate.license} if crate.license else {}
-    if not crate.ours:
-        more["externalRefs"] = purl(f"pkg:cargo/{crate.name}@{quote(crate.version, safe=':')}")
-        more["downloadLocation"] = f"https://crates.io/api/v1/crates/{crate.name}/{crate.version}/download"
+def crate_entry(crate):
+    fields = {"licenseDeclared": crate.license} if crate.license else {}
+    if not crate.is_workspace_member:
+        fields["externalRefs"] = purl(f"pkg:cargo/{crate.name}@{quote(crate.version, safe=':')}")
+        fields["downloadLocation"] = f"https://crates.io/api/v1/crates/{crate.name}/{crate.version}/download"
     if crate.checksum:
-        more["checksums"] = checksum(crate.checksum)
-    made = entry("crate", f"{crate.name}-{crate.version}", crate.version, **more)
-    return made | {"name": crate.name}
+        fields["checksums"] = checksum(crate.checksum)
+    record = entry("crate", f"{crate.name}-{crate.version}", crate.version, **fields)
+    return record | {"name": crate.name}
 
 
-def of_rust(program):
-    """Rust's standard library, as the program itself names it."""
+def rust_std_entry(program):
+    """Returns the entry for the Rust standard library, using the version embedded in the binary."""
     text = program.read_bytes()
     version = re.search(rb"rustc version ([0-9][^ ]*) \(", text)
     commits = set(re.findall(rb"/rustc/([0-9a-f]{40})/library/", text))
     if not version or len(commits) != 1:
-        raise SystemExit(f"iso/sbom.py: {program} does not say which Rust made it: build it with a toolchain of rustup")
+        raise SystemExit(f"iso/sbom.py: no Rust version found in {program}; build it with a rustup toolchain")
     version, commit = version[1].decode(), commits.pop().decode()
-    return entry("rust", "rust-std", version, licenseDeclared="MIT OR Apache-2.0",
-                 downloadLocation=f"git+https://github.com/rust-lang/rust@{commit}#library",
-                 sourceInfo="linked into the program; the crates that it vendors are those of library/Cargo.lock there")
+    return entry(
+        "rust",
+        "rust-std",
+        version,
+        licenseDeclared="MIT OR Apache-2.0",
+        downloadLocation=f"git+https://github.com/rust-lang/rust@{commit}#library",
+        sourceInfo="linked into the binary; its vendored crates are listed in library/Cargo.lock at that commit",
+    )
 
 
 def main(tree, manifest):
@@ -78,32 +89,32 @@ def main(tree, manifest):
     image = entry("image", "elpis-image", version, primaryPackagePurpose="OPERATING-SYSTEM")
     packages, relations = [image], []
 
-    def relate(one, kind, other):
-        relations.append({"spdxElementId": one, "relationshipType": kind, "relatedSpdxElement": other})
+    def relate(source, kind, target):
+        relations.append({"spdxElementId": source, "relationshipType": kind, "relatedSpdxElement": target})
 
     relate("SPDXRef-DOCUMENT", "DESCRIBES", image["SPDXID"])
-    for package in debian(tree, manifest):
-        packages.append(of_debian(package))
+    for package in debian_packages(tree, manifest):
+        packages.append(debian_entry(package))
         relate(image["SPDXID"], "CONTAINS", packages[-1]["SPDXID"])
-    entries = {crate: of_crate(crate) for crate in crates()}
-    for crate, made in entries.items():
+    entries = {crate: crate_entry(crate) for crate in crates()}
+    for crate, record in entries.items():
         if crate.name == "elpis":
-            made["primaryPackagePurpose"] = "APPLICATION"
-            # Of the file in the image, /usr/bin/elpis.
-            made["checksums"] = checksum(sha256(tree / "usr/bin/elpis"))
-            relate(image["SPDXID"], "CONTAINS", made["SPDXID"])
-            packages.append(of_rust(tree / "usr/bin/elpis"))
-            relate(made["SPDXID"], "STATIC_LINK", packages[-1]["SPDXID"])
-        packages.append(made)
-        for other in crate.needs:
-            relate(made["SPDXID"], "DEPENDS_ON", entries[other]["SPDXID"])
-        for other in crate.needs_to_build:
-            relate(entries[other]["SPDXID"], "BUILD_DEPENDENCY_OF", made["SPDXID"])
+            record["primaryPackagePurpose"] = "APPLICATION"
+            # The checksum of the binary as installed in the image.
+            record["checksums"] = checksum(sha256(tree / "usr/bin/elpis"))
+            relate(image["SPDXID"], "CONTAINS", record["SPDXID"])
+            packages.append(rust_std_entry(tree / "usr/bin/elpis"))
+            relate(record["SPDXID"], "STATIC_LINK", packages[-1]["SPDXID"])
+        packages.append(record)
+        for other in crate.dependencies:
+            relate(record["SPDXID"], "DEPENDS_ON", entries[other]["SPDXID"])
+        for other in crate.build_dependencies:
+            relate(entries[other]["SPDXID"], "BUILD_DEPENDENCY_OF", record["SPDXID"])
 
-    names = [package["SPDXID"] for package in packages]
-    if len(set(names)) != len(names):
-        raise SystemExit("iso/sbom.py: two packages have one name")
-    created = datetime.fromtimestamp(int(os.environ["SOURCE_DATE_EPOCH"]), timezone.utc)
+    ids = [package["SPDXID"] for package in packages]
+    if len(set(ids)) != len(ids):
+        raise SystemExit("iso/sbom.py: two packages have the same SPDX ID")
+    created = datetime.fromtimestamp(int(os.environ["SOURCE_DATE_EPOCH"]), UTC)
     document = {
         "spdxVersion": "SPDX-2.3",
         "dataLicense": "CC0-1.0",

@@ -1,176 +1,176 @@
-// Every page works without this file. It makes live parts follow what changes, opens dialogs above the page one is on, tries
-// limits while they are typed, reads graphs under the pointer, and knows the keys. `scripts/web` checks its types.
+// Progressive enhancement; every page works without this file. It adds live updates, modal dialogs, threshold previews,
+// graph readouts and zoom, and keyboard shortcuts. `scripts/web` type-checks it.
 "use strict";
 (() => {
-  /** @param {string} what @param {ParentNode} [where] @returns {HTMLElement | null} */
-  const one = (what, where = document) => where.querySelector(what);
-  /** @param {string} what @param {ParentNode} [where] @returns {HTMLElement[]} */
-  const all = (what, where = document) => [...where.querySelectorAll(what)].filter((e) => e instanceof HTMLElement);
+  /** @param {string} selector @param {ParentNode} [root] @returns {HTMLElement | null} */
+  const query = (selector, root = document) => root.querySelector(selector);
+  /** @param {string} selector @param {ParentNode} [root] @returns {HTMLElement[]} */
+  const queryAll = (selector, root = document) => [...root.querySelectorAll(selector)].filter((e) => e instanceof HTMLElement);
 
-  const live = one("#live");
-  const said = one("#live-state");
+  const live = query("#live");
+  const liveStatus = query("#live-state");
 
-  /** Says whether the page follows. @param {string} text @param {boolean} stale */
-  const say = (text, stale) => {
-    if (said && said.textContent !== text) { said.textContent = text; said.className = stale ? "stale" : ""; }
+  /** Shows the status of live updates. @param {string} text @param {boolean} stale */
+  const setStatus = (text, stale) => {
+    if (liveStatus && liveStatus.textContent !== text) { liveStatus.textContent = text; liveStatus.className = stale ? "stale" : ""; }
     live?.classList.toggle("stale-part", stale);
   };
 
-  /** Never pull the ground away under somebody who selects, marks, types or reads a graph. */
-  const busy = () => {
-    if (!live || one("dialog[open]")) return true;
-    const chosen = document.getSelection();
-    if (chosen && !chosen.isCollapsed && live.contains(chosen.anchorNode)) return true;
-    const typed = all("input:not([type=hidden], [type=checkbox]), textarea", live)
+  /** Returns whether an update would interrupt the user, who may be selecting text or rows, typing, or using a graph. */
+  const isUserBusy = () => {
+    if (!live || query("dialog[open]")) return true;
+    const selection = document.getSelection();
+    if (selection && !selection.isCollapsed && live.contains(selection.anchorNode)) return true;
+    const edited = queryAll("input:not([type=hidden], [type=checkbox]), textarea", live)
       .some((f) => (f instanceof HTMLInputElement || f instanceof HTMLTextAreaElement) && f.value !== f.defaultValue);
-    return typed || one(":is(input, select, textarea):focus, .dragging, .mark input:checked, details[open] form", live) !== null;
+    return edited || query(":is(input, select, textarea):focus, .dragging, .mark input:checked, details[open] form", live) !== null;
   };
-  const PAUSED = "Paused while you work here";
+  const PAUSED = "Updates paused while you interact";
 
   /** @param {string} html */
-  const put = (html) => {
+  const replaceLiveContent = (html) => {
     if (!live) return;
-    const open = new Set(all("details[open]", live).map((d) => d.id));
-    const at = live.contains(document.activeElement) ? document.activeElement?.getAttribute("href") : null;
-    const row = one("tr.here a", live)?.getAttribute("href");
-    const part = new DOMParser().parseFromString(html, "text/html");
-    const fresh = part.getElementById("live") ?? part.body;
-    const pill = part.getElementById("pill-now");
-    if (pill instanceof HTMLTemplateElement) { one("#pill")?.replaceChildren(pill.content.cloneNode(true)); pill.remove(); }
+    const open = new Set(queryAll("details[open]", live).map((d) => d.id));
+    const focusedHref = live.contains(document.activeElement) ? document.activeElement?.getAttribute("href") : null;
+    const selectedHref = query("tr.here a", live)?.getAttribute("href");
+    const parsed = new DOMParser().parseFromString(html, "text/html");
+    const fresh = parsed.getElementById("live") ?? parsed.body;
+    const pill = parsed.getElementById("pill-now");
+    if (pill instanceof HTMLTemplateElement) { query("#pill")?.replaceChildren(pill.content.cloneNode(true)); pill.remove(); }
     live.replaceChildren(...fresh.childNodes);
-    for (const d of all("details", live)) if (d instanceof HTMLDetailsElement && d.id && open.has(d.id)) d.open = true;
-    for (const a of all("a", live)) {
-      if (at && a.getAttribute("href") === at && !live.contains(document.activeElement)) a.focus({ preventScroll: true });
-      if (row && a.getAttribute("href") === row && !one("tr.here", live)) a.closest("tr")?.classList.add("here");
+    for (const d of queryAll("details", live)) if (d instanceof HTMLDetailsElement && d.id && open.has(d.id)) d.open = true;
+    for (const a of queryAll("a", live)) {
+      if (focusedHref && a.getAttribute("href") === focusedHref && !live.contains(document.activeElement)) a.focus({ preventScroll: true });
+      if (selectedHref && a.getAttribute("href") === selectedHref && !query("tr.here", live)) a.closest("tr")?.classList.add("here");
     }
-    graphs();
+    initGraphs();
   };
 
-  // With what was just done, which its address below says no more.
-  const here = location.href;
-  const follow = () => {
+  // Captured before `done` is removed from the URL below, so that refreshes keep the confirmation message.
+  const refreshUrl = location.href;
+  const startLiveUpdates = () => {
     if (!live) return;
     if (live.dataset.stream) {
       const stream = new EventSource(live.dataset.stream);
-      stream.addEventListener("part", (e) => { if (busy()) say(PAUSED, false); else { put(e.data); say("Live", false); } });
-      stream.onerror = () => say("Connection lost; trying again", true);
+      stream.addEventListener("part", (e) => { if (isUserBusy()) setStatus(PAUSED, false); else { replaceLiveContent(e.data); setStatus("Live", false); } });
+      stream.onerror = () => setStatus("Connection lost; reconnecting", true);
       return;
     }
     const seconds = Number(live.dataset.refresh);
     if (!seconds) return;
-    const again = async () => {
-      if (busy()) say(PAUSED, false);
+    const poll = async () => {
+      if (isUserBusy()) setStatus(PAUSED, false);
       else if (!document.hidden) {
         try {
-          const answer = await fetch(here, { headers: { "x-live": "1" }, redirect: "error" });
-          if (!answer.ok) throw new Error(String(answer.status));
-          const html = await answer.text();
-          if (!busy()) { put(html); say("Live", false); }
-        } catch { say("Connection lost; trying again", true); }
+          const response = await fetch(refreshUrl, { headers: { "x-live": "1" }, redirect: "error" });
+          if (!response.ok) throw new Error(String(response.status));
+          const html = await response.text();
+          if (!isUserBusy()) { replaceLiveContent(html); setStatus("Live", false); }
+        } catch { setStatus("Connection lost; reconnecting", true); }
       }
-      setTimeout(again, seconds * 1000);
+      setTimeout(poll, seconds * 1000);
     };
-    setTimeout(again, seconds * 1000);
+    setTimeout(poll, seconds * 1000);
   };
 
-  // What was done is said once: a reload must not say it again.
-  const address = new URL(location.href);
-  if (address.searchParams.has("done")) {
-    address.searchParams.delete("done");
-    history.replaceState(null, "", address);
+  // Remove `done` from the URL, so that a reload does not repeat the confirmation message.
+  const pageUrl = new URL(location.href);
+  if (pageUrl.searchParams.has("done")) {
+    pageUrl.searchParams.delete("done");
+    history.replaceState(null, "", pageUrl);
   }
 
-  // A dialog is a page with an address of its own; here it opens above the page that one is on.
-  /** @param {string} from */
-  const openDialog = async (from) => {
+  // Every dialog is a page with its own URL. This opens it as a modal over the current page.
+  /** @param {string} url */
+  const openDialog = async (url) => {
     try {
-      const page = new DOMParser().parseFromString(await (await fetch(from)).text(), "text/html");
-      const sheet = one(".sheet", page);
-      if (!sheet) throw new Error("no dialog");
+      const page = new DOMParser().parseFromString(await (await fetch(url)).text(), "text/html");
+      const sheet = query(".sheet", page);
+      if (!sheet) throw new Error("the page contains no dialog");
       const dialog = document.createElement("dialog");
       dialog.append(sheet);
-      dialog.setAttribute("aria-labelledby", one("h1", dialog)?.id ?? "");
+      dialog.setAttribute("aria-labelledby", query("h1", dialog)?.id ?? "");
       dialog.addEventListener("close", () => dialog.remove());
       document.body.append(dialog);
       dialog.showModal();
-    } catch { location.href = from; }
+    } catch { location.href = url; }
   };
   addEventListener("click", (e) => {
     if (!(e.target instanceof Element) || e.ctrlKey || e.metaKey) return;
     const link = e.target.closest("a[data-dialog], a[data-close]"), dialog = e.target.closest("dialog");
     if (link instanceof HTMLAnchorElement && link.matches("[data-dialog]")) { e.preventDefault(); openDialog(link.href); }
     else if (dialog && (link || e.target === dialog)) { e.preventDefault(); dialog.close(); }
-    for (const menu of all(".menu[open]")) if (menu instanceof HTMLDetailsElement && (!menu.contains(e.target) || link)) menu.open = false;
+    for (const menu of queryAll(".menu[open]")) if (menu instanceof HTMLDetailsElement && (!menu.contains(e.target) || link)) menu.open = false;
   });
 
-  // Limits are tried on the last day's values while they are typed.
-  let wait = 0;
+  // Preview thresholds against the last 24 hours of samples while the user types.
+  let previewTimer = 0;
   addEventListener("input", (e) => {
-    const limits = e.target instanceof Element ? e.target.closest("form[data-try]") : null;
-    const preview = limits ? one("[data-preview]", limits) : null;
-    if (!(limits instanceof HTMLFormElement) || !preview) return;
-    clearTimeout(wait);
-    wait = setTimeout(async () => {
-      const typed = new URLSearchParams();
-      for (const name of ["warning", "critical", "values_in_a_row"]) typed.set(name, String(new FormData(limits).get(name) ?? ""));
-      const answer = await fetch(`${limits.dataset.try}?${typed}`);
-      const told = await answer.json();
+    const form = e.target instanceof Element ? e.target.closest("form[data-try]") : null;
+    const preview = form ? query("[data-preview]", form) : null;
+    if (!(form instanceof HTMLFormElement) || !preview) return;
+    clearTimeout(previewTimer);
+    previewTimer = setTimeout(async () => {
+      const params = new URLSearchParams();
+      for (const name of ["warning", "critical", "values_in_a_row"]) params.set(name, String(new FormData(form).get(name) ?? ""));
+      const response = await fetch(`${form.dataset.try}?${params}`);
+      const result = await response.json();
       /** @param {number} n */
       const times = (n) => ["never", "once"][n] ?? `${n} times`;
       preview.hidden = false;
-      preview.textContent = answer.ok
-        ? `With the last day's values this would have been critical ${times(told.critical)}, and in warning ${times(told.warning)}.`
-        : told.error;
+      preview.textContent = response.ok
+        ? `In the last 24 hours, these thresholds would have triggered critical ${times(result.critical)} and warning ${times(result.warning)}.`
+        : result.error;
     }, 400);
   });
 
-  // Graph: read values under the pointer, drag to zoom.
+  // Graphs: show the value under the pointer, and drag to zoom.
   const SVG = "http://www.w3.org/2000/svg";
   /** @param {string} name @param {Record<string, string | number | undefined>} attributes */
-  const shape = (name, attributes) => {
-    const made = document.createElementNS(SVG, name);
-    for (const [k, v] of Object.entries(attributes)) made.setAttribute(k, String(v));
-    return made;
+  const createSvgElement = (name, attributes) => {
+    const element = document.createElementNS(SVG, name);
+    for (const [k, v] of Object.entries(attributes)) element.setAttribute(k, String(v));
+    return element;
   };
-  /** The browser draws the file that a link names, and saves the picture. @param {HTMLAnchorElement} link */
-  const savePicture = async (link) => {
-    const picture = new Image(), canvas = document.createElement("canvas");
+  /** Renders the linked SVG in the browser and downloads it as a PNG. @param {HTMLAnchorElement} link */
+  const savePng = async (link) => {
+    const image = new Image(), canvas = document.createElement("canvas");
     try {
-      await new Promise((done, failed) => { picture.onload = done; picture.onerror = failed; picture.src = link.href; });
-      // Twice as fine: sharp on paper, too.
-      canvas.width = picture.naturalWidth * 2;
-      canvas.height = picture.naturalHeight * 2;
-      canvas.getContext("2d")?.drawImage(picture, 0, 0, canvas.width, canvas.height);
+      await new Promise((resolve, reject) => { image.onload = resolve; image.onerror = reject; image.src = link.href; });
+      // Double the resolution, so that the image is also sharp in print.
+      canvas.width = image.naturalWidth * 2;
+      canvas.height = image.naturalHeight * 2;
+      canvas.getContext("2d")?.drawImage(image, 0, 0, canvas.width, canvas.height);
       /** @type {Blob | null} */
-      const file = await new Promise((done) => canvas.toBlob(done, "image/png"));
-      if (!file) throw new Error("no picture");
+      const file = await new Promise((resolve) => canvas.toBlob(resolve, "image/png"));
+      if (!file) throw new Error("PNG encoding failed");
       const save = document.createElement("a");
       save.href = URL.createObjectURL(file);
       save.download = link.download;
       save.click();
       setTimeout(() => URL.revokeObjectURL(save.href), 60_000);
-    } catch { say("The graph could not be drawn as PNG; save it as SVG", true); }
+    } catch { setStatus("Cannot export the graph as PNG. Save it as SVG instead.", true); }
   };
-  const graphs = () => {
-    for (const link of all("a[download$='.svg']")) {
+  const initGraphs = () => {
+    for (const link of queryAll("a[download$='.svg']")) {
       if (!(link instanceof HTMLAnchorElement)) continue;
       const png = document.createElement("a");
       png.href = link.href;
       png.download = link.download.replace(/svg$/, "png");
       png.textContent = "Save as PNG";
-      png.addEventListener("click", (e) => { e.preventDefault(); savePicture(png); });
+      png.addEventListener("click", (e) => { e.preventDefault(); savePng(png); });
       link.after(png);
     }
     for (const svg of document.querySelectorAll("svg[data-from]")) {
       if (!(svg instanceof SVGSVGElement)) continue;
       const from = Number(svg.dataset.from), to = Number(svg.dataset.to);
-      const read = svg.parentElement ? one(".read", svg.parentElement) : null;
-      const rows = all("#values tbody tr").map((r) => ({ at: Number(r.dataset.at), text: r.dataset.text ?? "" }));
-      const marks = all("#happened tbody tr").map((r) => ({ at: Number(r.dataset.mark), text: one(".text", r)?.textContent ?? "" }));
-      const line = svg.appendChild(shape("line", { class: "cursor", y1: "4%", y2: "90%", x1: -9999, x2: -9999 }));
-      const box = svg.appendChild(shape("rect", { class: "drag", y: "4%", height: "86%", width: 0, x: 0 }));
-      /** From 0 at the left to 1. @param {PointerEvent} e */
-      const where = (e) => {
+      const readout = svg.parentElement ? query(".read", svg.parentElement) : null;
+      const rows = queryAll("#values tbody tr").map((r) => ({ at: Number(r.dataset.at), text: r.dataset.text ?? "" }));
+      const marks = queryAll("#happened tbody tr").map((r) => ({ at: Number(r.dataset.mark), text: query(".text", r)?.textContent ?? "" }));
+      const line = svg.appendChild(createSvgElement("line", { class: "cursor", y1: "4%", y2: "90%", x1: -9999, x2: -9999 }));
+      const box = svg.appendChild(createSvgElement("rect", { class: "drag", y: "4%", height: "86%", width: 0, x: 0 }));
+      /** Returns the pointer's horizontal position, from 0 (left) to 1 (right). @param {PointerEvent} e */
+      const pointerX = (e) => {
         const r = svg.getBoundingClientRect();
         return Math.min(1, Math.max(0, (e.clientX - r.left) / r.width));
       };
@@ -178,62 +178,62 @@
       const percent = (x) => `${x * 100}%`;
       /** @type {number | null} */
       let start = null;
-      svg.addEventListener("pointerdown", (e) => { start = where(e); svg.classList.add("dragging"); svg.setPointerCapture(e.pointerId); });
+      svg.addEventListener("pointerdown", (e) => { start = pointerX(e); svg.classList.add("dragging"); svg.setPointerCapture(e.pointerId); });
       svg.addEventListener("pointermove", (e) => {
-        const x = where(e), t = from + x * (to - from);
+        const x = pointerX(e), t = from + x * (to - from);
         line.setAttribute("x1", percent(x)); line.setAttribute("x2", percent(x));
         let best = { at: -Infinity, text: "" };
         for (const row of rows) if (row.at <= t && row.at > best.at) best = row;
         const near = marks.filter((m) => Math.abs(m.at - t) < (to - from) / 150).map((m) => m.text);
-        if (read) read.textContent = [best.text, ...near.slice(0, 2)].filter(Boolean).join(" · ");
+        if (readout) readout.textContent = [best.text, ...near.slice(0, 2)].filter(Boolean).join(" · ");
         if (start !== null) { box.setAttribute("x", percent(Math.min(start, x))); box.setAttribute("width", percent(Math.abs(x - start))); }
       });
-      // The finger scrolls the page instead.
+      // Fires when a touch turns into scrolling the page.
       svg.addEventListener("pointercancel", () => { start = null; svg.classList.remove("dragging"); box.setAttribute("width", "0"); });
       svg.addEventListener("pointerup", (e) => {
-        const x = where(e), ends = [start ?? x, x].sort((a, b) => a - b).map((end) => Math.round(from + end * (to - from)));
+        const x = pointerX(e), ends = [start ?? x, x].sort((a, b) => a - b).map((end) => Math.round(from + end * (to - from)));
         const [a = 0, b = 0] = ends;
         svg.classList.remove("dragging"); box.setAttribute("width", "0");
         if (start !== null && Math.abs(x - start) > 0.01 && b - a >= 60) {
-          const choice = new URLSearchParams(location.search);
-          choice.delete("span"); choice.set("from", String(a)); choice.set("to", String(b));
-          location.search = String(choice);
+          const params = new URLSearchParams(location.search);
+          params.delete("span"); params.set("from", String(a)); params.set("to", String(b));
+          location.search = String(params);
         }
         start = null;
       });
-      svg.addEventListener("pointerleave", () => { line.setAttribute("x1", "-9999"); line.setAttribute("x2", "-9999"); if (read) read.textContent = ""; });
+      svg.addEventListener("pointerleave", () => { line.setAttribute("x1", "-9999"); line.setAttribute("x2", "-9999"); if (readout) readout.textContent = ""; });
     }
   };
 
-  // Keys, where nobody types. `?` shows them.
+  // Keyboard shortcuts, active outside input fields. `?` lists them.
   /** @type {Record<string, string>} */
-  const ways = { p: "/", o: "/", a: "/agents", e: "/events", c: "/cluster", s: "/settings" };
-  let g = -Infinity;
+  const destinations = { p: "/", o: "/", a: "/agents", e: "/events", c: "/cluster", s: "/settings" };
+  let gPressedAt = -Infinity;
   addEventListener("keydown", (e) => {
     const typing = e.target instanceof Element && /^(INPUT|TEXTAREA|SELECT)$/.test(e.target.tagName) && !e.target.matches("[type=checkbox]");
-    if (e.ctrlKey || e.metaKey || e.altKey || typing || one("dialog[open]")) return;
-    const way = ways[e.key];
-    if (way && e.timeStamp - g < 1500) { location.href = way; return; }
-    g = e.key === "g" ? e.timeStamp : -Infinity;
-    const rows = all("main tbody tr:has(.name a)"), at = rows.findIndex((r) => r.classList.contains("here")), row = rows[at];
-    if (e.key === "/") { const find = one(".find input"); if (find) { e.preventDefault(); find.focus(); } }
+    if (e.ctrlKey || e.metaKey || e.altKey || typing || query("dialog[open]")) return;
+    const destination = destinations[e.key];
+    if (destination && e.timeStamp - gPressedAt < 1500) { location.href = destination; return; }
+    gPressedAt = e.key === "g" ? e.timeStamp : -Infinity;
+    const rows = queryAll("main tbody tr:has(.name a)"), at = rows.findIndex((r) => r.classList.contains("here")), row = rows[at];
+    if (e.key === "/") { const find = query(".find input"); if (find) { e.preventDefault(); find.focus(); } }
     else if (e.key === "?") openDialog("/keys");
     else if (e.key === "j" || e.key === "k") {
       row?.classList.remove("here");
       const next = rows[Math.max(0, Math.min(rows.length - 1, at + (e.key === "j" ? 1 : -1)))];
       next?.classList.add("here");
-      if (next) one(".name a", next)?.focus();
-    } else if (e.key === "x" && row) one(".mark input", row)?.click();
+      if (next) query(".name a", next)?.focus();
+    } else if (e.key === "x" && row) query(".mark input", row)?.click();
     else if (e.key === "a") {
-      // Without a row only where there is no doubt which problem is meant.
-      const acks = all("[data-ack]", row ?? document);
+      // If no row is selected, acknowledge only if the page has exactly one candidate.
+      const acks = queryAll("[data-ack]", row ?? document);
       if (acks.length === 1) acks[0]?.click();
     }
-    else if (e.key === "s" && row) one("[data-snooze]", row)?.click();
-    else if (e.key === "u") one("[data-undo]")?.click();
-    else if (e.key === "Escape") for (const menu of all(".menu[open]")) if (menu instanceof HTMLDetailsElement) menu.open = false;
+    else if (e.key === "s" && row) query("[data-snooze]", row)?.click();
+    else if (e.key === "u") query("[data-undo]")?.click();
+    else if (e.key === "Escape") for (const menu of queryAll(".menu[open]")) if (menu instanceof HTMLDetailsElement) menu.open = false;
   });
 
-  graphs();
-  follow();
+  initGraphs();
+  startLiveUpdates();
 })();

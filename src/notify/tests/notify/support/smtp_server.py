@@ -1,15 +1,26 @@
 """An aiosmtpd server for the tests. Takes its options as JSON, prints its port, and exits when standard input closes.
 
 Options: tls ("starttls" or "implicit") with certificate and key; password or token, which make authentication
-mandatory; replies, which maps "STARTTLS", "MAIL", "DATA" or a recipient to an error ("drop" closes the connection); smtputf8.
+mandatory; replies, which maps "STARTTLS", "MAIL", "DATA" or a recipient to an error ("drop" closes the
+connection); smtputf8.
 Accepted emails and login attempts are appended to the file `log` as JSON lines.
 """
-import asyncio, base64, email, email.policy, json, logging, ssl, sys, warnings
+
+import asyncio
+import base64
+import email
+import email.policy
+import json
+import logging
+import ssl
+import sys
+import warnings
+
 from aiosmtpd.smtp import SMTP, AuthResult
 
 OPTIONS = json.loads(sys.argv[1])
 REPLIES = OPTIONS.get("replies", {})
-MAX_CONNECTIONS = 3  # as Microsoft 365
+MAX_CONNECTIONS = 3  # like Microsoft 365
 connections = set()
 
 
@@ -37,7 +48,7 @@ class Handler:
         record(login=fields["user"])
         if fields["auth"] == f"Bearer {OPTIONS.get('token')}":
             return AuthResult(success=True)
-        await server.challenge_auth('{"status":"401"}')  # as Google
+        await server.challenge_auth('{"status":"401"}')  # like Google
         return AuthResult(success=False, handled=False)
 
     async def handle_MAIL(self, server, session, envelope, address, options):
@@ -57,9 +68,13 @@ class Handler:
             server.transport.abort()
         if "DATA" not in REPLIES:
             message = email.message_from_bytes(envelope.content, policy=email.policy.default)
-            record(ehlo=session.host_name, sender=envelope.mail_from, recipients=envelope.rcpt_tos,
-                   headers={name: str(value) for name, value in message.items()},
-                   text=message.get_body("plain").get_content())
+            record(
+                ehlo=session.host_name,
+                sender=envelope.mail_from,
+                recipients=envelope.rcpt_tos,
+                headers={name: str(value) for name, value in message.items()},
+                text=message.get_body("plain").get_content(),
+            )
         return REPLIES.get("DATA", "250 queued")
 
 
@@ -75,10 +90,19 @@ async def main():
         context.load_cert_chain(OPTIONS["certificate"], OPTIONS["key"])
     loop = asyncio.get_running_loop()
     server = await loop.create_server(
-        lambda: Server(Handler(), hostname="mail.test", tls_context=context if tls == "starttls" else None,
-                       authenticator=authenticate, auth_required="password" in OPTIONS or "token" in OPTIONS,
-                       auth_require_tls=tls == "starttls", enable_SMTPUTF8=OPTIONS.get("smtputf8", False)),
-        "127.0.0.1", 0, ssl=context if tls == "implicit" else None)
+        lambda: Server(
+            Handler(),
+            hostname="mail.test",
+            tls_context=context if tls == "starttls" else None,
+            authenticator=authenticate,
+            auth_required="password" in OPTIONS or "token" in OPTIONS,
+            auth_require_tls=tls == "starttls",
+            enable_SMTPUTF8=OPTIONS.get("smtputf8", False),
+        ),
+        "127.0.0.1",
+        0,
+        ssl=context if tls == "implicit" else None,
+    )
     print(server.sockets[0].getsockname()[1], flush=True)
     await loop.run_in_executor(None, sys.stdin.read)
 
