@@ -182,12 +182,16 @@ impl Answers {
                 )),
                 "elpis.join"
                     if value.rsplit_once(':').is_some_and(|(host, port)| {
-                        !host.is_empty() && !host.contains(char::is_whitespace) && port.parse::<u16>().is_ok_and(|port| port > 0)
+                        !host.is_empty()
+                            && !host.contains(char::is_whitespace)
+                            && port.parse::<u16>().is_ok_and(|port| port > 0)
                     }) =>
                 {
                     address = Some(value.to_owned());
                 }
-                "elpis.join" => wrong.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member")),
+                "elpis.join" => {
+                    wrong.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member"))
+                }
                 "elpis.address" if value == "dhcp" => (answers.address, gateway, dns) = (None, None, None),
                 "elpis.address" => match of_machine(value) {
                     Some(address) => answers.address = Some(address),
@@ -214,10 +218,14 @@ impl Answers {
                      UTC"
                 )),
                 "elpis.plain" if value == "none" => answers.plain = None,
-                "elpis.plain" if value.split(',').all(|part| network(part).is_some()) => answers.plain = Some(value.to_owned()),
+                "elpis.plain" if value.split(',').all(|part| network(part).is_some()) => {
+                    answers.plain = Some(value.to_owned())
+                }
                 "elpis.plain" => {
-                    wrong.push(format!("elpis.plain={value}: expected a list of networks, such as \
-                     10.0.0.0/8,192.168.1.0/24"));
+                    wrong.push(format!(
+                        "elpis.plain={value}: expected a list of networks, such as \
+                     10.0.0.0/8,192.168.1.0/24"
+                    ));
                 }
                 "elpis.ntp" if value == "none" => answers.ntp = Vec::new(),
                 "elpis.ntp" => match TimeServer::list(value) {
@@ -249,13 +257,17 @@ impl Answers {
                 },
                 "elpis.install" => match choice_of(&value.replace(',', " ")) {
                     Ok(choice) => answers.install = Some(choice),
-                    Err(_) => wrong.push(format!("elpis.install={value}: expected a disk, such as vda or vda,erase, or auto")),
+                    Err(_) => wrong.push(format!(
+                        "elpis.install={value}: expected a disk, such as vda or vda,erase, or auto"
+                    )),
                 },
                 "elpis.encrypt" if value == "tpm" => encrypt = Some(Unlock::Tpm),
                 "elpis.encrypt" if value == "passphrase" => encrypt = Some(Unlock::Passphrase),
                 "elpis.encrypt" => {
                     unclear = true;
-                    wrong.push(format!("elpis.encrypt={value}: expected tpm or passphrase; installation skipped"));
+                    wrong.push(format!(
+                        "elpis.encrypt={value}: expected tpm or passphrase; installation skipped"
+                    ));
                 }
                 "elpis.words" => words = Some(value.replace(['-', '_', ','], " ")),
                 other if OTHERS.contains(&other) => {}
@@ -278,8 +290,11 @@ impl Answers {
             (install, _) if unclear => *install = None,
             (Some(install), Some(by)) => install.encrypt = Some(by),
             (None, Some(_)) => {
-                wrong.push("elpis.encrypt without elpis.install: encryption can only be enabled during \
-                 installation".to_owned());
+                wrong.push(
+                    "elpis.encrypt without elpis.install: encryption can only be enabled during \
+                 installation"
+                        .to_owned(),
+                );
             }
             (_, None) => {}
         }

@@ -81,11 +81,7 @@ pub fn audit(seen: &Seen) -> Vec<Line> {
         line("services listen only on ports that the firewall allows", ports(seen)),
         line("no account has a password", passwords(seen)),
         line(
-            if seen.ssh {
-                "SSH allows only the configured keys"
-            } else {
-                "no remote shell is available"
-            },
+            if seen.ssh { "SSH allows only the configured keys" } else { "no remote shell is available" },
             none(&seen.ways_in).or_else(|| ssh(seen)),
         ),
         line("no file is setuid or setgid", none(&seen.set_id)),
@@ -143,7 +139,9 @@ fn mounts(seen: &Seen) -> Option<String> {
                 let mut fields = line.split(' ').skip(1);
                 (fields.next() == Some(point)).then(|| fields.nth(1)).flatten()
             });
-            let Some(options) = options.next_back() else { return Some(format!("{point} is not a mount point")) };
+            let Some(options) = options.next_back() else {
+                return Some(format!("{point} is not a mount point"));
+            };
             let has: BTreeSet<&str> = options.split(',').collect();
             let lacks: Vec<&str> = wanted.iter().copied().filter(|option| !has.contains(option)).collect();
             (!lacks.is_empty()).then(|| format!("{point} lacks {}", lacks.join(", ")))

@@ -293,7 +293,11 @@ mod tests {
     fn disks_are_told_apart() {
         let disks = listed();
         let names: Vec<&str> = disks.iter().map(|disk| disk.name.as_str()).collect();
-        assert_eq!(names, ["vda", "vdb", "vdc", "vdd"], "the boot medium, loop devices and CD drives are excluded");
+        assert_eq!(
+            names,
+            ["vda", "vdb", "vdc", "vdd"],
+            "the boot medium, loop devices and CD drives are excluded"
+        );
         assert!(
             disks[0].line().contains("12 GB") && disks[0].line().ends_with("empty"),
             "{}",

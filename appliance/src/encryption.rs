@@ -58,7 +58,8 @@ pub fn fits(passphrase: &str) -> Result<(), String> {
     // Keyboards and terminals differ, and a passphrase that cannot be retyped would lock the user out.
     if !passphrase.chars().all(|c| c == ' ' || c.is_ascii_graphic()) {
         return Err("nothing was changed: a passphrase may contain only ASCII letters, digits, spaces and \
-         punctuation".to_owned());
+         punctuation"
+            .to_owned());
     }
     Ok(())
 }

@@ -190,10 +190,7 @@ impl Asks {
                 keys: "Enter continue   Esc back".to_owned(),
             },
             Asks::Open(typed) => Foot {
-                text: vec![
-                    "Disk passphrase or recovery key:".to_owned(),
-                    format!("> {}_", hidden(typed)),
-                ],
+                text: vec!["Disk passphrase or recovery key:".to_owned(), format!("> {}_", hidden(typed))],
                 keys: "Enter unlock   Esc back".to_owned(),
             },
             Asks::Network(typed) => Foot {
@@ -215,7 +212,8 @@ impl Asks {
             Asks::Reset(typed) => Foot {
                 text: vec![
                     "This erases all data on this machine except its name and IP address. Type the \
-                     machine name to confirm:".to_owned(),
+                     machine name to confirm:"
+                        .to_owned(),
                     format!("> {typed}_"),
                 ],
                 keys: "Enter erase   Esc back".to_owned(),
@@ -236,11 +234,17 @@ impl Asks {
             },
             Asks::Confirm(key) => Foot {
                 text: match key {
-                    'd' => Some("This moves all work to the other nodes, including the primary database. If this \
-                     node is already drained, it resumes work."),
-                    'v' => Some("The previous version will start at the next restart. Stored data is not affected."),
+                    'd' => Some(
+                        "This moves all work to the other nodes, including the primary database. If this \
+                     node is already drained, it resumes work.",
+                    ),
+                    'v' => Some(
+                        "The previous version will start at the next restart. Stored data is not affected.",
+                    ),
                     'k' => Some("The disk's recovery key is shown only once. Be ready to write it down."),
-                    'w' => Some("This resets the administrator's password and signs out all sessions of admin."),
+                    'w' => {
+                        Some("This resets the administrator's password and signs out all sessions of admin.")
+                    }
                     _ => None,
                 }
                 .map(str::to_owned)

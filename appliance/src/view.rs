@@ -81,7 +81,12 @@ pub fn headline(facts: &Facts, status: Option<&Status>) -> (Level, String) {
     match status.state.as_str() {
         "no-cluster" => return step(3, "single-node cluster"),
         "given-up" => return (Level::Bad, status.reason.clone()),
-        "joining" => return (Level::Starting, "Joining a cluster: waiting for the members to add this node".to_owned()),
+        "joining" => {
+            return (
+                Level::Starting,
+                "Joining a cluster: waiting for the members to add this node".to_owned(),
+            );
+        }
         _ => {}
     }
     if status.master.is_none() {
@@ -219,7 +224,10 @@ pub fn lines(facts: &Facts, status: Option<&Status>) -> Vec<(&'static str, Strin
         ));
     }
     if facts.recovery_unseen {
-        lines.push(("Recovery", "the recovery key is still on this disk: press k and write it down".to_owned()));
+        lines.push((
+            "Recovery",
+            "the recovery key is still on this disk: press k and write it down".to_owned(),
+        ));
     }
     lines.extend(facts.work.clone());
     lines.extend(facts.audit.clone().map(|found| ("Audit", found)));

@@ -136,13 +136,13 @@ pub enum AgentError {
          rejoined, delete that file"
     )]
     Mark(#[source] std::io::Error),
-    #[error("this node will continue alone as generation {0}; the node daemon is exiting and must be restarted")]
+    #[error(
+        "this node will continue alone as generation {0}; the node daemon is exiting and must be restarted"
+    )]
     Recovers(u64),
     #[error("{0}; the node daemon is exiting and will report this in its status after a restart")]
     GivenUp(String),
-    #[error(
-        "this node is switching to profile {0}; the node daemon is exiting and must be restarted"
-    )]
+    #[error("this node is switching to profile {0}; the node daemon is exiting and must be restarted")]
     OtherProfile(Profile),
     #[error("Raft stopped permanently: {0}; remove this node from the cluster, then reset and rejoin it")]
     RaftStopped(String),
@@ -223,7 +223,9 @@ pub async fn run(config: AgentConfig, stop: CancellationToken) -> Result<(), Age
             agent.note(None, "cluster", &format!("generation {}: {}", order.generation, order.what));
         }
     } else {
-        tracing::info!("this node is not part of a cluster; waiting for `elpis cluster init` or `elpis join`");
+        tracing::info!(
+            "this node is not part of a cluster; waiting for `elpis cluster init` or `elpis join`"
+        );
         elpis_node_api::status::say("waiting to create or join a cluster".to_owned());
     }
     agent.tasks.spawn(sock::serve(Arc::clone(&agent), listener));

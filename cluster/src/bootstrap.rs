@@ -124,8 +124,10 @@ pub enum JoinError {
     NotTheMachine,
     #[error("the peer did not respond in time; check its log and try again")]
     Silent,
-    #[error("communication with the peer failed: {0}; check the address and that both sides run the same \
-     version")]
+    #[error(
+        "communication with the peer failed: {0}; check the address and that both sides run the same \
+     version"
+    )]
     Talk(String),
     #[error(
         "admitted as node {0}, but the cluster state has not arrived from the master yet; restart this \

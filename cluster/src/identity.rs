@@ -165,7 +165,10 @@ fn read_cluster_key(path: &Path) -> Result<Option<ClusterKey>, IdentityError> {
     match std::fs::read_to_string(path) {
         Ok(text) => match ClusterKey::read(&text) {
             Some(key) => Ok(Some(key)),
-            None => Err(IdentityError::Damaged { path: path.to_owned(), why: "the file does not contain a valid key".to_owned() }),
+            None => Err(IdentityError::Damaged {
+                path: path.to_owned(),
+                why: "the file does not contain a valid key".to_owned(),
+            }),
         },
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(IdentityError::File { path: path.to_owned(), source }),
@@ -176,7 +179,10 @@ fn read_place(path: &Path, body: &[u8]) -> Result<Place, IdentityError> {
     let damaged = |why: String| IdentityError::Damaged { path: path.to_owned(), why };
     let place: Place = serde_json::from_slice(body).map_err(|e| damaged(e.to_string()))?;
     if place.version != FILE {
-        return Err(damaged(format!("the file has format version {}, but this version of Elpis supports {FILE}", place.version)));
+        return Err(damaged(format!(
+            "the file has format version {}, but this version of Elpis supports {FILE}",
+            place.version
+        )));
     }
     Ok(place)
 }

@@ -92,8 +92,10 @@ impl<C: Config> LogStore<C> {
             if !db.check_integrity().map_err(other)? {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    format!("the Raft log {name} is corrupt; remove this node from the cluster and join it \
-                     again"),
+                    format!(
+                        "the Raft log {name} is corrupt; remove this node from the cluster and join it \
+                     again"
+                    ),
                 ));
             }
         }

@@ -66,7 +66,9 @@ impl Kind {
 /// An error in a request to a member.
 #[derive(Debug, thiserror::Error)]
 pub enum NetError {
-    #[error("node {0} is unknown to this node; wait until this node has caught up, or check the list of members")]
+    #[error(
+        "node {0} is unknown to this node; wait until this node has caught up, or check the list of members"
+    )]
     Unknown(u64),
     #[error("node {node} at {address}: {why}")]
     Unreachable { node: u64, address: String, why: String },
@@ -93,8 +95,11 @@ impl Hello {
     /// Returns the reason why this peer is incompatible with the local node, if there is one.
     pub(crate) fn misfit(&self, mine: &Hello) -> Option<String> {
         if self.protocol != mine.protocol {
-            return Some(format!("protocol {} is incompatible with protocol {PROTOCOL}; update the node with the older \
-             version", self.protocol));
+            return Some(format!(
+                "protocol {} is incompatible with protocol {PROTOCOL}; update the node with the older \
+             version",
+                self.protocol
+            ));
         }
         if self.cluster != mine.cluster {
             return Some(format!(

@@ -334,8 +334,8 @@ impl RaftNode {
         if node == self.inner.id {
             return self.inner.handle(node, kind.to_owned(), body).await.map_err(NodeError::Handler);
         }
-        let frame =
-            call_frame(kind, &body).ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
+        let frame = call_frame(kind, &body)
+            .ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
         Ok(self.inner.peers.ask(node, Lane::Call, Kind::Call, &frame, CALL).await?)
     }
 
@@ -350,8 +350,8 @@ impl RaftNode {
         body: Vec<u8>,
         patience: Duration,
     ) -> Result<Vec<u8>, NodeError> {
-        let frame =
-            call_frame(kind, &body).ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
+        let frame = call_frame(kind, &body)
+            .ok_or_else(|| NodeError::Handler("the name of the call is too long".to_owned()))?;
         Ok(self.inner.peers.ask(node, Lane::Bulk, Kind::Call, &frame, patience).await?)
     }
 

@@ -90,7 +90,9 @@ pub enum RecoveryError {
          file away to start normally"
     )]
     Odd { path: PathBuf, why: String },
-    #[error("the Raft store {path} contains no usable state: {why}; run the recovery on another surviving node")]
+    #[error(
+        "the Raft store {path} contains no usable state: {why}; run the recovery on another surviving node"
+    )]
     Store { path: PathBuf, why: String },
     #[error(
         "this node cannot continue alone: {0}; move recovery.json out of its data directory to start \
@@ -151,14 +153,19 @@ impl Recovery {
         let path = Files::of(folder).order;
         let odd = |why: String| RecoveryError::Odd { path: path.clone(), why };
         let body = match std::fs::metadata(&path) {
-            Ok(found) if found.len() > LARGEST => return Err(odd(format!("the file is too large ({} bytes)", found.len()))),
+            Ok(found) if found.len() > LARGEST => {
+                return Err(odd(format!("the file is too large ({} bytes)", found.len())));
+            }
             Ok(_) => std::fs::read(&path).map_err(at(&path))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(at(&path)(error)),
         };
         let order: Recovery = serde_json::from_slice(&body).map_err(|e| odd(e.to_string()))?;
         if order.version != FILE {
-            return Err(odd(format!("the file has format version {}, but this version of Elpis supports {FILE}", order.version)));
+            return Err(odd(format!(
+                "the file has format version {}, but this version of Elpis supports {FILE}",
+                order.version
+            )));
         }
         let follows = order.generation == place.generation || order.generation == place.generation + 1;
         if (&order.cluster, order.node) != (&place.cluster, place.node) || !follows {

@@ -102,7 +102,9 @@ fn each_weakness_is_found() {
         ("/tmp lacks nodev", |s| {
             s.mounts = s.mounts.replace("/tmp tmpfs rw,nosuid,nodev", "/tmp tmpfs rw,nosuid");
         }),
-        ("/var/lib/elpis is not a mount point", |s| s.mounts = s.mounts.replace(" /var/lib/elpis ", " /mnt ")),
+        ("/var/lib/elpis is not a mount point", |s| {
+            s.mounts = s.mounts.replace(" /var/lib/elpis ", " /mnt ")
+        }),
         ("the value is \"N\"", |s| s.signed_modules = "N\n".into()),
         ("the value is \"\"", |s| s.lockdown.clear()),
         ("kernel.sysrq is \"1\"", |s| drop(s.set.insert("kernel.sysrq".into(), "1".into()))),
@@ -143,9 +145,9 @@ fn what_could_not_be_read_does_not_pass() {
     let lines = audit(&Seen::default());
     let passed: Vec<&str> = lines.iter().filter(|line| line.wrong.is_none()).map(|line| line.what).collect();
     assert!(
-        passed
+        passed.iter().all(|what| ["no remote shell", "no file", "the root file system has no", "keys"]
             .iter()
-            .all(|what| ["no remote shell", "no file", "the root file system has no", "keys"].iter().any(|w| what.starts_with(w))),
+            .any(|w| what.starts_with(w))),
         "{passed:?}"
     );
 }

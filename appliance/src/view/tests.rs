@@ -45,10 +45,7 @@ fn a_start_is_told_step_by_step() {
     assert_eq!(starting(&|s| s.state = "no-cluster".into()), "Starting, step 3 of 6: single-node cluster");
     assert_eq!(starting(&|s| s.master = None), "Starting, step 3 of 6: cluster");
     assert_eq!(starting(&|s| s.database = None), "Starting, step 4 of 6: database");
-    assert_eq!(
-        starting(&|s| s.shards.owned = 7),
-        "Starting, step 5 of 6: assigning shards, 7 of 4096"
-    );
+    assert_eq!(starting(&|s| s.shards.owned = 7), "Starting, step 5 of 6: assigning shards, 7 of 4096");
     assert_eq!(
         starting(&|s| s.nodes[0].services = [("console".into(), "starting".into())].into()),
         "Starting, step 6 of 6: console service"
@@ -62,7 +59,10 @@ fn a_start_is_told_step_by_step() {
 #[test]
 fn says_what_may_be_lost_and_who_is_missing() {
     let three = works(&["kite-4412", "heron-9021", "wren-1177"], 1);
-    assert_eq!(headline(&facts(), Some(&three)), (Level::Good, "Running, tolerates 1 failed node".to_owned()));
+    assert_eq!(
+        headline(&facts(), Some(&three)),
+        (Level::Good, "Running, tolerates 1 failed node".to_owned())
+    );
     let missing = |names: &[&str]| {
         let missing = names.iter().map(|name| (*name).to_owned()).collect();
         Some(MajorityLine { missing, ..MajorityLine::default() })

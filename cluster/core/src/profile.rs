@@ -137,7 +137,9 @@ impl fmt::Display for Change {
         match self {
             Change::Formed(profile) => write!(f, "the cluster starts with profile {profile}"),
             Change::Wanted(profile) => write!(f, "profile {profile} requested"),
-            Change::Claim { step, .. } => write!(f, "lease validity set to the requested profile (step {step})"),
+            Change::Claim { step, .. } => {
+                write!(f, "lease validity set to the requested profile (step {step})")
+            }
             Change::Patience { step } => {
                 write!(f, "election delay reduced to the requested profile (step {step})")
             }

@@ -82,8 +82,9 @@ impl World {
         let at = usize::try_from(index).unwrap_or(usize::MAX);
         if let Some(known) = self.check.log.get(at) {
             if known != entry {
-                let what =
-                    format!("host {host} applied a different entry at {index}: {entry:?} instead of {known:?}");
+                let what = format!(
+                    "host {host} applied a different entry at {index}: {entry:?} instead of {known:?}"
+                );
                 self.violation(what);
             }
             return;

@@ -273,7 +273,10 @@ impl Sim {
         }
         if !self.well() {
             let locals: Vec<Local> = (0..NODES).map(|node| self.local(node)).collect();
-            self.violation(&format!("not healthy after the faults were cleared: {:?} {locals:#?}", self.group));
+            self.violation(&format!(
+                "not healthy after the faults were cleared: {:?} {locals:#?}",
+                self.group
+            ));
             return;
         }
         self.nothing_lost("at the end");

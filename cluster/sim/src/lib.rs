@@ -227,7 +227,9 @@ async fn life() -> u64 {
     if world(|w| w.violations.is_empty()) {
         match well(&group, HEAL_MS).await {
             Ok(()) => {}
-            Err(why) => world(|w| w.violation(format!("not healthy {HEAL_MS} ms after the last fault: {why}"))),
+            Err(why) => {
+                world(|w| w.violation(format!("not healthy {HEAL_MS} ms after the last fault: {why}")))
+            }
         }
     }
     let healed_ms = virtual_ms() - healing;
@@ -403,7 +405,8 @@ fn unwell(group: &Group) -> Option<String> {
         return Some(why);
     }
     let covered = world(|w| w.covered());
-    (covered < 4096 && state.moves().next().is_none()).then(|| format!("only {covered} shards have an owner with a valid lease"))
+    (covered < 4096 && state.moves().next().is_none())
+        .then(|| format!("only {covered} shards have an owner with a valid lease"))
 }
 
 /// Simulates clients that write occasionally. Acknowledged writes must never be lost.

@@ -93,7 +93,8 @@ pub(super) fn accept(agent: &Arc<Agent>, member: &Arc<Member>, order: &Accept) -
     let address = complete(&order.address, agent.config.raft.listen.port());
     let address = address.ok_or_else(|| {
         no("missing or invalid address; enter the one shown on the machine's screen, such as 10.0.0.7 or \
-         10.0.0.7:7946".to_owned())
+         10.0.0.7:7946"
+            .to_owned())
     })?;
     if agent.accepts.goes(&words) {
         return Err(no("that machine is already joining; its screen shows the progress".to_owned()));

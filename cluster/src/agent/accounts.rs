@@ -141,7 +141,9 @@ fn lacks(state: &ClusterState, member: &Member) -> Option<&'static str> {
         return Some(NO_KEY);
     }
     let made = state.accounts.get(&member.id()) == Some(&database.epoch);
-    (!made).then_some("its database accounts have not been created yet; see `elpis cluster status` for the reason")
+    (!made).then_some(
+        "its database accounts have not been created yet; see `elpis cluster status` for the reason",
+    )
 }
 
 /// Encrypts the admin password for storage in the Raft log.
@@ -301,12 +303,16 @@ async fn turn(agent: &Agent, member: &Member, term: u64, all: bool) -> Result<()
             ready: true,
         };
         let written = member.node.propose_in_term(term, ready).await;
-        written.map_err(|error| format!("migrated the schema, but cannot record that in the cluster state: {error}"))?;
+        written.map_err(|error| {
+            format!("migrated the schema, but cannot record that in the cluster state: {error}")
+        })?;
     }
     let command = todo.command(database.epoch);
     if state.changes(&command) {
         let written = member.node.propose_in_term(term, command).await;
-        written.map_err(|error| format!("created the accounts, but cannot record that in the cluster state: {error}"))?;
+        written.map_err(|error| {
+            format!("created the accounts, but cannot record that in the cluster state: {error}")
+        })?;
         tracing::info!(made, dropped, epoch = database.epoch, "updated database accounts");
     }
     locked(&member.accounts_error).clear();

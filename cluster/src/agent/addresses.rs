@@ -193,7 +193,11 @@ pub(super) async fn run(agent: Arc<Agent>, member: Arc<Member>) {
         if let Err(why) = tell(&member, &now).await
             && why != refused
         {
-            agent.note(None, "address", &format!("no node accepted this node's address {}: {why}", now.address));
+            agent.note(
+                None,
+                "address",
+                &format!("no node accepted this node's address {}: {why}", now.address),
+            );
             refused = why;
         }
     }

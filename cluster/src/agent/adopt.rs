@@ -96,7 +96,11 @@ pub(super) fn line(state: &ClusterState, known: &Knowledge) -> Option<WaitLine> 
     let died = state.failovers.iter().filter(|seen| wait.on.contains(&seen.node)).map(|seen| seen.at_ms);
     let since = died.max().unwrap_or(0);
     let mut text = match wait.adopting {
-        Some(node) => format!("promoting {} to primary without {}, as requested by an operator", name(&node), nodes.join(", ")),
+        Some(node) => format!(
+            "promoting {} to primary without {}, as requested by an operator",
+            name(&node),
+            nodes.join(", ")
+        ),
         None => format!(
             "no primary: waiting for {}, because no other node is guaranteed to have all data",
             nodes.join(", ")
@@ -104,7 +108,9 @@ pub(super) fn line(state: &ClusterState, known: &Knowledge) -> Option<WaitLine> 
     };
     if !wait.restarted.is_empty() {
         let theirs = names(&wait.restarted).join(", ");
-        text.push_str(&format!("; {theirs} restarted and lost transactions that were received but not yet applied"));
+        text.push_str(&format!(
+            "; {theirs} restarted and lost transactions that were received but not yet applied"
+        ));
     }
     let command = match wait.best.filter(|_| known.cluster_now_ms - since >= HINT_MS) {
         Some(best) => {

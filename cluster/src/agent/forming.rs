@@ -83,8 +83,13 @@ pub(super) async fn init(agent: &Arc<Agent>, init: Init) -> Result<Made, No> {
     if let Some(endpoint) = init.database {
         let member = agent.member().ok_or_else(No::no_cluster)?;
         orders::set_database(&member, endpoint).await.map_err(|No(status, why)| {
-            No(status, format!("the cluster was created, but its database could not be set: {why}; set it with `elpis \
-             cluster database`"))
+            No(
+                status,
+                format!(
+                    "the cluster was created, but its database could not be set: {why}; set it with `elpis \
+             cluster database`"
+                ),
+            )
         })?;
     }
     Ok(made)

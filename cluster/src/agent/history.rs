@@ -104,7 +104,9 @@ fn against(state: &ClusterState, known: &Knowledge) -> Option<String> {
         ));
     }
     let updates = state.rollout.as_ref().is_some_and(|rollout| rollout.ended_ms.is_none());
-    updates.then(|| "an update is in progress; wait for it to finish, or stop it with `elpis update stop`".to_owned())
+    updates.then(|| {
+        "an update is in progress; wait for it to finish, or stop it with `elpis update stop`".to_owned()
+    })
 }
 
 /// Returns the status of the history database, or `None` if it is not enabled.
@@ -148,9 +150,7 @@ mod tests {
         state.group = Some(Group::new(2));
         assert_eq!(against(&state, &known), None);
         known.nodes.insert(4, heard(1));
-        assert!(
-            against(&state, &known).unwrap().starts_with("n4 is down, or its version is too old")
-        );
+        assert!(against(&state, &known).unwrap().starts_with("n4 is down, or its version is too old"));
         known.nodes.insert(4, NodeKnowledge::default());
         assert!(against(&state, &known).is_some(), "the node reports no compatibility level");
         known.nodes.insert(4, heard(history::LEVEL));

@@ -127,7 +127,9 @@ fn answer(
     };
     let odd = |error: serde_json::Error| format!("cannot parse the {kind} request: {error}");
     match kind {
-        RENEW if body.len() > MAX_RENEWAL => Err(format!("the renewal request is too large ({} bytes)", body.len())),
+        RENEW if body.len() > MAX_RENEWAL => {
+            Err(format!("the renewal request is too large ({} bytes)", body.len()))
+        }
         RENEW => {
             let renew = serde_json::from_slice(body).map_err(odd)?;
             serde_json::to_vec(&renewal(&agent, &member, peer, renew)).map_err(odd)

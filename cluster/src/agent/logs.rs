@@ -100,7 +100,10 @@ pub(super) fn here(agent: &Agent, ask: &LogAsk) -> Result<LogLevels, String> {
 fn order_of(directives: &str, for_s: Option<u64>) -> Result<Option<LogOrder>, String> {
     let for_s = for_s.unwrap_or(USUAL_S);
     if !(1..=LONGEST_S).contains(&for_s) {
-        return Err(format!("the duration of a log level must be between 1 s and {} h, but {for_s} s was given", LONGEST_S / 3600));
+        return Err(format!(
+            "the duration of a log level must be between 1 s and {} h, but {for_s} s was given",
+            LONGEST_S / 3600
+        ));
     }
     if directives == DEFAULT {
         return Ok(None);

@@ -108,11 +108,7 @@ pub(super) fn line(around: &Around<'_>, since: i64, now_ms: i64) -> Option<Major
         "no quorum: {answer} of {} voters {verb} online, {needed} required; {} unreachable. There is \
          no automatic recovery: start the missing nodes or restore the network connection",
         around.voters.len(),
-        if missing.len() == 1 {
-            format!("{} is", missing[0])
-        } else {
-            format!("{} are", missing.join(", "))
-        },
+        if missing.len() == 1 { format!("{} is", missing[0]) } else { format!("{} are", missing.join(", ")) },
     );
     let best = around.best();
     if best.is_none() {
@@ -251,7 +247,11 @@ mod tests {
         let on = |answers: &[(NodeId, Alive)]| said(&state, answers, 500_000).unwrap().on;
         assert_eq!(on(&[(3, alive(Some(7))), (4, alive(Some(9)))]), "n4");
         assert_eq!(on(&[(3, alive(Some(9))), (4, alive(Some(9)))]), "n3", "a tie favors this node");
-        assert_eq!(on(&[(3, alive(None)), (5, alive(None))]), "n3", "a stopped database server is started by the recovery");
+        assert_eq!(
+            on(&[(3, alive(None)), (5, alive(None))]),
+            "n3",
+            "a stopped database server is started by the recovery"
+        );
         let broken = Alive { broken: true, ..alive(None) };
         let none = said(&state, &[(3, broken), (5, alive(None))], 500_000).unwrap();
         assert!(none.command.is_empty() && none.text.contains("no reachable node"), "{}", none.text);

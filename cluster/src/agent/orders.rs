@@ -149,9 +149,8 @@ pub(super) async fn managed(member: &Member, managed: Managed) -> Result<(), No>
             ));
         }
         Some(password) => password,
-        None => {
-            crate::key::random_password().ok_or_else(|| failed("the system's random number generator is unavailable".to_owned()))?
-        }
+        None => crate::key::random_password()
+            .ok_or_else(|| failed("the system's random number generator is unavailable".to_owned()))?,
     };
     let password = accounts::seal(member, &password).map_err(failed)?;
     let named = Command::SetDatabase {
@@ -180,7 +179,8 @@ pub(super) async fn node(agent: &Agent, member: &Member, order: &str, target: Ta
         return Err(unknown(&target.node));
     };
     if order == "remove" && member.state().group.as_ref().is_some_and(|group| group.primary == node) {
-        let why = "this node is the database primary; move the primary first with `elpis database switchover`";
+        let why =
+            "this node is the database primary; move the primary first with `elpis database switchover`";
         return Err(No(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     match order {
@@ -246,5 +246,8 @@ pub(super) async fn switchover(agent: &Agent, member: &Member, target: Target) -
 
 pub(super) fn unknown(node: &str) -> No {
     let name: String = node.chars().take(64).collect();
-    No(StatusCode::NOT_FOUND, format!("node {name} does not exist; list the nodes with `elpis cluster status`"))
+    No(
+        StatusCode::NOT_FOUND,
+        format!("node {name} does not exist; list the nodes with `elpis cluster status`"),
+    )
 }

@@ -71,9 +71,7 @@ fn against(around: &Around<'_>, named: &[NodeId]) -> Result<(), String> {
         return Err(format!("this node is {me}; run the command on {}", around.name(*survivor)));
     }
     if !around.has_copy(around.me) {
-        return Err(format!(
-            "{me} has no usable database; run the command on a survivor that has one"
-        ));
+        return Err(format!("{me} has no usable database; run the command on a survivor that has one"));
     }
     let position = |node: NodeId| around.answers.get(&node).and_then(|alive| alive.position);
     let (_, living) = around.others();
@@ -146,7 +144,9 @@ fn choice(around: &Around<'_>, known: &BTreeMap<NodeId, Seen>, generation: u64) 
             Some(most.saturating_sub(mine))
         }
         _ => {
-            text.push_str("; the amount of missing data is unknown because its database server is not running");
+            text.push_str(
+                "; the amount of missing data is unknown because its database server is not running",
+            );
             None
         }
     };
@@ -208,7 +208,8 @@ pub(super) async fn order(agent: &Arc<Agent>, member: &Member, ask: Ask) -> Resu
         )));
     }
     let place = agent.identity.lock().await.place.clone().ok_or_else(No::no_cluster)?;
-    let what = format!("cluster recover: {}; confirmed as powered off: {}", choice.text, choice.gone.join(", "));
+    let what =
+        format!("cluster recover: {}; confirmed as powered off: {}", choice.text, choice.gone.join(", "));
     let who = format!("node {}", place.node);
     commit(agent, &Recovery::of(&place, member.cluster_now_ms(), who, what))?;
     choice.done = true;

@@ -40,7 +40,9 @@ pub enum Unwanted {
     Superseded(String),
     #[error("{0} is not registered because this node daemon has just started; register again")]
     Unknown(&'static str),
-    #[error("{0} is not enabled on this node; start the node daemon with this role, or do not start the process")]
+    #[error(
+        "{0} is not enabled on this node; start the node daemon with this role, or do not start the process"
+    )]
     NoRole(&'static str),
     #[error("cannot save the incarnation counter: {0}; free up space in the data directory")]
     Disk(String),

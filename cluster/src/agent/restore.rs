@@ -36,7 +36,10 @@ pub(super) async fn order(agent: &Arc<Agent>, member: &Member, ask: Ask) -> Resu
         )));
     }
     if state.group.is_none() {
-        return Err(no("this cluster has no managed database; restore the backup on the external database server".to_owned()));
+        return Err(no(
+            "this cluster has no managed database; restore the backup on the external database server"
+                .to_owned(),
+        ));
     }
     if !agent.config.raft.data_dir.join(RESTORED).is_dir() {
         return Err(no("no restored database has been prepared; run `elpis backup restore`".to_owned()));

@@ -59,13 +59,13 @@ fn against(state: &ClusterState, known: &Knowledge, node: NodeId, has: &Chosen) 
     let old: Vec<String> = state.members().map(|(id, _)| id).filter(silent).map(name).collect();
     if state.roles.step == 0 && !old.is_empty() {
         let old = old.join(", ");
-        return Some(format!(
-            "{old} has not reported support for role changes; start or update it"
-        ));
+        return Some(format!("{old} has not reported support for role changes; start or update it"));
     }
     let updates = state.rollout.as_ref().is_some_and(|rollout| rollout.ended_ms.is_none());
     if updates && (state.roles.step == 0 || has.copy == Some(false)) {
-        return Some("an update is in progress; wait for it to finish, or stop it with `elpis update stop`".to_owned());
+        return Some(
+            "an update is in progress; wait for it to finish, or stop it with `elpis update stop`".to_owned(),
+        );
     }
     let has = &has.roles;
     if let Some(role) = has.iter().find(|role| !started_with(known, node, **role)) {
@@ -142,7 +142,10 @@ mod tests {
         known.nodes.insert(3, heard(&[NETWORK, CONSOLE]));
         assert_eq!(ask(&state, &known, 3, &[CONSOLE]), None);
         let why = ask(&state, &known, 4, &[NETWORK, CONSOLE]).unwrap();
-        assert_eq!(why, "agent reports would not be processed: no other online node has the role data-server");
+        assert_eq!(
+            why,
+            "agent reports would not be processed: no other online node has the role data-server"
+        );
         assert_eq!(ask(&state, &known, 4, &[DATA]), None);
         let why = ask(&state, &known, 3, &[DATA, CONSOLE]).unwrap();
         assert!(why.contains("n3 was started without a data-server"), "{why}");
@@ -159,7 +162,9 @@ mod tests {
             let over = Command::LeaseOver { node, session: 1, at_ms: 0, reason: String::new() };
             state.apply(state.revision + 1, &over).unwrap();
         }
-        assert!(ask(&state, &known, 4, &[DATA, NETWORK]).unwrap().starts_with("no console would be available"));
+        assert!(
+            ask(&state, &known, 4, &[DATA, NETWORK]).unwrap().starts_with("no console would be available")
+        );
         assert!(ask(&state, &known, 4, &[DATA, CONSOLE]).unwrap().starts_with("no checks would run"));
     }
 

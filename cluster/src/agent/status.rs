@@ -289,7 +289,10 @@ fn of_cluster(state: &ClusterState, view: &RaftView, known: Option<&Knowledge>, 
             warnings.push(TLS.to_owned());
         }
     } else {
-        warnings.push("no database is configured, so nothing is monitored; set one with `elpis cluster database`".to_owned());
+        warnings.push(
+            "no database is configured, so nothing is monitored; set one with `elpis cluster database`"
+                .to_owned(),
+        );
     }
     Status {
         state: if state.uuid.is_empty() { "joining" } else { "member" }.to_owned(),

@@ -269,10 +269,15 @@ pub(super) fn warnings(state: &ClusterState, known: &Knowledge) -> Vec<String> {
         let why = margins.against(wanted)?;
         let (minutes, fits) = (margins.seconds / 60, margins.choice());
         let advice = match fits > wanted {
-            true => format!("allow more time with `elpis cluster profile {fits}`, or find the cause of the delays"),
+            true => format!(
+                "allow more time with `elpis cluster profile {fits}`, or find the cause of the delays"
+            ),
             false => "no profile allows more time, so find the cause of the delays".to_owned(),
         };
-        Some(format!("{} is too slow for profile {wanted}: in the last {minutes} min, {why}; {advice}", node.name))
+        Some(format!(
+            "{} is too slow for profile {wanted}: in the last {minutes} min, {why}; {advice}",
+            node.name
+        ))
     });
     tight.collect()
 }

@@ -106,7 +106,11 @@ async fn obey(agent: &Agent, member: &Member, machine: &Arc<dyn Machine>, order:
         match taken {
             Ok(()) => agent.note(None, "update", &format!("received image {}", order.image.version)),
             Err(why) => {
-                agent.note(None, "update", &format!("failed to receive image {}: {why}", order.image.version));
+                agent.note(
+                    None,
+                    "update",
+                    &format!("failed to receive image {}: {why}", order.image.version),
+                );
                 locked(&agent.shelf.inner).failed = Some((id, why));
             }
         }
@@ -132,7 +136,8 @@ async fn obey(agent: &Agent, member: &Member, machine: &Arc<dyn Machine>, order:
         inner.told = Some((id, order.act, Instant::now()));
     }
     let (version, act) = (&order.image.version, order.act);
-    let words = if act == Act::Write { "is being installed next to the running version" } else { "is being started" };
+    let words =
+        if act == Act::Write { "is being installed next to the running version" } else { "is being started" };
     agent.note(None, "update", &format!("version {version} {words}"));
     let told = Arc::clone(machine);
     if let Err(why) = blocking(move || told.order(act, id)).await {
@@ -178,7 +183,9 @@ pub(super) struct Plan {
 pub(super) async fn start(agent: &Agent, member: &Member, order: Start) -> Result<Plan, No> {
     let no = |why: String| No(StatusCode::UNPROCESSABLE_ENTITY, why);
     if order.watch_s.is_some_and(|seconds| !(1..=LONGEST_WATCH_S).contains(&seconds)) {
-        return Err(No::bad(format!("the observation period must be between 1 and {LONGEST_WATCH_S} seconds")));
+        return Err(No::bad(format!(
+            "the observation period must be between 1 and {LONGEST_WATCH_S} seconds"
+        )));
     }
     let view = member.node.raft_view();
     let Some(known) = status::ask_leader(agent, member, &view).await else {
@@ -200,7 +207,9 @@ pub(super) async fn start(agent: &Agent, member: &Member, order: Start) -> Resul
         .chain(state.members().filter_map(|(id, _)| held(id)))
         .reduce(|best, next| if is_newer(&next.1.version, &best.1.version) { next } else { best });
     let Some((holder, image)) = found else {
-        return Err(no("no node has an update image; upload one first with `elpis update upload FILE`".to_owned()));
+        return Err(no(
+            "no node has an update image; upload one first with `elpis update upload FILE`".to_owned()
+        ));
     };
     let (can_lose, reason) = status::can_lose(&state, &view, Some(&known));
     let sight = Sight {

@@ -202,7 +202,9 @@ impl Guest for This {
             };
             let known = stays(&agent, &member).await;
             known.unwrap_or_else(|why| {
-                vec![format!("cannot determine whether that machine has agents that would be lost: {why}; try again")]
+                vec![format!(
+                    "cannot determine whether that machine has agents that would be lost: {why}; try again"
+                )]
             })
         })
     }

@@ -43,8 +43,7 @@ pub async fn accept(
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
     let spki = spki.ok_or_else(|| JoinError::Talk("the peer presented no key".to_owned()))?;
     if spki == inner.spki() {
-        let why =
-            "that is the address of this node itself; enter the address shown on the other machine's \
+        let why = "that is the address of this node itself; enter the address shown on the other machine's \
              screen";
         return Err(JoinError::Refused(vec![why.to_owned()]));
     }
@@ -72,13 +71,8 @@ pub async fn accept(
     let found = Found { request: &request, spki: &spki, code: &code, now_ms, unreachable: None, leader };
     let reasons = reasons(&inner.snapshot(), &found);
     if !reasons.is_empty() {
-        audit(
-            inner,
-            from,
-            format!("node {} not added: {}", clip(&request.name), reasons.join("; ")),
-            now_ms,
-        )
-        .await;
+        audit(inner, from, format!("node {} not added: {}", clip(&request.name), reasons.join("; ")), now_ms)
+            .await;
         refuse(&mut stream, &reasons).await?;
         return Err(JoinError::Refused(reasons));
     }

@@ -52,7 +52,8 @@ pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
                     .to_owned(),
             );
         } else if found.now_ms >= found.code.expires_ms {
-            reasons.push("the join code has expired; create a new one with `elpis cluster add-node`".to_owned());
+            reasons
+                .push("the join code has expired; create a new one with `elpis cluster add-node`".to_owned());
         }
         taken(state, found, &mut reasons);
     }
@@ -83,13 +84,15 @@ pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
     if !request.roles && state.roles.step > 0 {
         reasons.push(
             "the new node's version is too old to support node roles, which this cluster uses; update \
-             it".to_owned(),
+             it"
+            .to_owned(),
         );
     }
     if request.level < history::LEVEL && state.history.is_some() {
         reasons.push(
             "the new node's version is too old to support the history database that the nodes run; \
-             update it".to_owned(),
+             update it"
+                .to_owned(),
         );
     }
     if let Some(why) = &found.unreachable {

@@ -51,9 +51,9 @@ impl Default for Door {
 pub(crate) async fn serve(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, from: SocketAddr) {
     let served = match inner.door.places.try_acquire() {
         Ok(_place) => talk(&inner, &mut stream, from).await,
-        Err(_) => {
-            Err(JoinError::Refused(vec!["too many nodes are joining at once; try again in a minute".to_owned()]))
-        }
+        Err(_) => Err(JoinError::Refused(vec![
+            "too many nodes are joining at once; try again in a minute".to_owned(),
+        ])),
     };
     match &served {
         Ok(node) => tracing::info!(%from, node, "admitted a node"),
@@ -111,7 +111,9 @@ async fn talk(
         .members()
         .find(|(_, node)| node.spki == spki)
         .map(|(id, node)| (id, node.uuid.clone()))
-        .ok_or_else(|| JoinError::Refused(vec!["the node was removed right after it was admitted".to_owned()]))?;
+        .ok_or_else(|| {
+            JoinError::Refused(vec!["the node was removed right after it was admitted".to_owned()])
+        })?;
     let admitted = Admitted {
         node,
         uuid,
@@ -173,9 +175,9 @@ async fn judge(
     });
     let counted = inner.propose(Command::Batch(batch)).await;
     drop(audited);
-    let mut why =
-        "the join code is wrong; enter the six words that `elpis cluster add-node` printed most \
-         recently".to_owned();
+    let mut why = "the join code is wrong; enter the six words that `elpis cluster add-node` printed most \
+         recently"
+        .to_owned();
     match counted {
         Ok(_) => {
             inner.catch_up().await;

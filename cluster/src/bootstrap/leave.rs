@@ -189,7 +189,10 @@ mod tests {
         let mut with_history = state.clone();
         with_history.apply(22, &begin(3)).unwrap();
         let reasons = against(&with_history, &view, 3);
-        assert!(reasons.len() == 4 && reasons[0].contains("is the primary of the history database"), "{reasons:?}");
+        assert!(
+            reasons.len() == 4 && reasons[0].contains("is the primary of the history database"),
+            "{reasons:?}"
+        );
         assert_eq!(against(&state, &view, 9).len(), 1);
     }
 

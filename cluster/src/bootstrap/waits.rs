@@ -149,7 +149,9 @@ pub fn own_words(node: &RaftNode) -> Option<String> {
 pub(crate) async fn serve_host(inner: Arc<Inner>, mut stream: TlsStream<TcpStream>, from: SocketAddr) {
     let served = match inner.waits.places.try_acquire() {
         Ok(_place) => talk(&inner, &mut stream, from).await,
-        Err(_) => Err(JoinError::Refused(vec!["the machine is handling too many invitations; try again".to_owned()])),
+        Err(_) => Err(JoinError::Refused(vec![
+            "the machine is handling too many invitations; try again".to_owned(),
+        ])),
     };
     match &served {
         Ok(address) => tracing::info!(%from, address, "accepted an invitation to join a cluster"),
@@ -192,11 +194,19 @@ async fn talk(
         Judged::Closed => return Err(closed()),
         Judged::Wrong(left) => {
             let now_ms = inner.cluster_time_ms().await;
-            audit(inner, from, format!("wrong join code for this machine; {left} of {TRIES} attempts left"), now_ms)
-                .await;
-            let mut why = "the join code is wrong; enter the six words that the machine's screen shows now".to_owned();
+            audit(
+                inner,
+                from,
+                format!("wrong join code for this machine; {left} of {TRIES} attempts left"),
+                now_ms,
+            )
+            .await;
+            let mut why =
+                "the join code is wrong; enter the six words that the machine's screen shows now".to_owned();
             if left == 0 {
-                why.push_str("; that was the fifth failed attempt: the machine will show a new code in a minute");
+                why.push_str(
+                    "; that was the fifth failed attempt: the machine will show a new code in a minute",
+                );
             }
             return Err(JoinError::Refused(vec![why]));
         }
@@ -255,7 +265,11 @@ mod tests {
         for left in (0..TRIES).rev() {
             assert_eq!(words.judge(50, |_| false), Judged::Wrong(left));
         }
-        assert_eq!(words.judge(50, |_| true), Judged::Closed, "the correct code is rejected after the lockout begins");
+        assert_eq!(
+            words.judge(50, |_| true),
+            Judged::Closed,
+            "the correct code is rejected after the lockout begins"
+        );
         assert_eq!(words.pause_until_ms, 50 + PAUSE_MS);
         assert!(!format!("{:?}", open()).contains("07"), "the debug output must not contain the key");
     }

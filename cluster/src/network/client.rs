@@ -163,7 +163,10 @@ impl Peers {
             (stream, (Kind::Hello, body)) => {
                 let hello: Hello = serde_json::from_slice(&body).map_err(|e| unreachable(e.to_string()))?;
                 if hello.node != node {
-                    return Err(unreachable(format!("node {} responded at this address instead", hello.node)));
+                    return Err(unreachable(format!(
+                        "node {} responded at this address instead",
+                        hello.node
+                    )));
                 }
                 if hello.is_later(&me) {
                     let mark = GivenUp::new(hello.cluster.clone(), hello.generation, node);
@@ -406,7 +409,11 @@ mod tests {
         state.apply(5, &admit("later")).unwrap();
         state.apply(6, &Command::Remove { node: 5 }).unwrap();
         sender.send_replace(Arc::new(state));
-        assert_eq!(peers.pinned("later"), None, "the peer list from the join must not readmit a removed node");
+        assert_eq!(
+            peers.pinned("later"),
+            None,
+            "the peer list from the join must not readmit a removed node"
+        );
         assert_eq!((peers.former("later"), peers.former("first")), (Some(5), None));
         assert_eq!(peers.others(), [2, 5].into());
     }

@@ -124,8 +124,11 @@ async fn connection<S: Service>(
     let (kind, hello) = tokio::time::timeout(HANDSHAKE, read_frame(&mut stream, GREETING_MAX))
         .await
         .map_err(std::io::Error::other)??;
-    let greeted =
-        if kind == Kind::Hello { service.greet(&hello, peer) } else { Err("expected a hello frame".to_owned()) };
+    let greeted = if kind == Kind::Hello {
+        service.greet(&hello, peer)
+    } else {
+        Err("expected a hello frame".to_owned())
+    };
     match greeted {
         Ok(mine) => write_frame(&mut stream, Kind::Hello, &mine).await?,
         Err(why) => {

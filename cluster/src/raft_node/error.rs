@@ -12,15 +12,19 @@ pub enum NodeError {
          join`"
     )]
     NoCluster,
-    #[error("this node already belongs to the cluster {0}; empty its data directory before creating or joining \
-     another")]
+    #[error(
+        "this node already belongs to the cluster {0}; empty its data directory before creating or joining \
+     another"
+    )]
     HasCluster(String),
     #[error("cannot listen on {address}: {source}; free the port or choose another")]
     Port { address: String, source: std::io::Error },
     #[error("{0}")]
     Refused(#[source] Refused),
-    #[error("no master accepted the request: the cluster has lost quorum or an election is in progress; try \
-     again")]
+    #[error(
+        "no master accepted the request: the cluster has lost quorum or an election is in progress; try \
+     again"
+    )]
     NoLeader,
     #[error("the change may or may not have been written: {0}; check the cluster state before trying again")]
     OutcomeUnknown(String),

@@ -181,7 +181,9 @@ impl Inner {
         if view.voters == [self.id] {
             let heirs = self.best_voters(Some(self.id));
             if heirs.is_empty() {
-                return Changed::Failed("no other node has caught up, so none can take over as master".to_owned());
+                return Changed::Failed(
+                    "no other node has caught up, so none can take over as master".to_owned(),
+                );
             }
             return match self.set_voters(heirs).await {
                 Ok(()) => Changed::NotLeader(None),
@@ -189,7 +191,9 @@ impl Inner {
             };
         }
         let Some(heir) = view.voters.iter().copied().find(|id| *id != self.id && self.caught_up(*id)) else {
-            return Changed::Failed("no other voter has caught up, so none can take over as master".to_owned());
+            return Changed::Failed(
+                "no other voter has caught up, so none can take over as master".to_owned(),
+            );
         };
         if let Some(elected) = view.elected_at_boot_ms
             && let Ok(rest @ 1..) = u64::try_from(SETTLE_MS - (boot_ms() - elected))

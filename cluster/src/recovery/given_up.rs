@@ -48,7 +48,10 @@ impl GivenUp {
         };
         let mark: GivenUp = serde_json::from_slice(&body).map_err(io::Error::other)?;
         if mark.version != FILE {
-            let why = format!("{NAME} has format version {}, but this version of Elpis supports {FILE}", mark.version);
+            let why = format!(
+                "{NAME} has format version {}, but this version of Elpis supports {FILE}",
+                mark.version
+            );
             return Err(io::Error::other(why));
         }
         Ok(Some(mark).filter(|mark| mark.cluster == place.cluster && mark.generation > place.generation))
@@ -87,7 +90,11 @@ mod tests {
         mark.write(folder.path()).unwrap();
         assert_eq!(GivenUp::read(folder.path(), &place("c", 1)).unwrap(), Some(mark.clone()));
         assert_eq!(GivenUp::read(folder.path(), &place("c", 2)).unwrap(), None, "the node has joined again");
-        assert_eq!(GivenUp::read(folder.path(), &place("d", 1)).unwrap(), None, "the marker is for another cluster");
+        assert_eq!(
+            GivenUp::read(folder.path(), &place("d", 1)).unwrap(),
+            None,
+            "the marker is for another cluster"
+        );
         assert!(mark.words(1).contains("empty its data directory"));
         for damaged in ["{", r#"{"version":9,"cluster":"c","generation":2,"by":4}"#] {
             std::fs::write(folder.path().join(NAME), damaged).unwrap();

@@ -88,7 +88,11 @@ async fn killed_after_any_step_it_is_old_or_new_and_never_half() {
         }
         let mut identity = Identity::open(folder.path()).unwrap();
         let carried = roll_forward(&mut identity).await.unwrap();
-        assert_eq!(carried, (killed_after < steps.len()).then(|| order.clone()), "killed after {killed_after} steps");
+        assert_eq!(
+            carried,
+            (killed_after < steps.len()).then(|| order.clone()),
+            "killed after {killed_after} steps"
+        );
         assert_eq!(roll_forward(&mut identity).await.unwrap(), None, "the request runs only once");
         let kept = folder.path().join("raft.redb.before-recovery-2");
         let (old, last, _) = read_all(&kept).await.unwrap();

@@ -63,7 +63,11 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     let database = limit.await.unwrap().unwrap().database.clone().unwrap();
     assert!(database.user.ends_with("-2-network") && database.password.len() == 64, "{database:?}");
     let wall = elpis_cluster::types::unix_ms();
-    assert!((link.cluster_now_ms() - wall).abs() < 1000, "cluster time {} differs from wall time {wall}", link.cluster_now_ms());
+    assert!(
+        (link.cluster_now_ms() - wall).abs() < 1000,
+        "cluster time {} differs from wall time {wall}",
+        link.cluster_now_ms()
+    );
 
     // The lease is renewed, so it stays valid well beyond its duration.
     let began = Instant::now();
@@ -108,7 +112,10 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
     let config = node.end().await;
     let began = Instant::now();
     while link.gate().session_if_valid().is_some() {
-        assert!(began.elapsed() < Duration::from_secs(2), "the lease guard is still valid after the lease has expired");
+        assert!(
+            began.elapsed() < Duration::from_secs(2),
+            "the lease guard is still valid after the lease has expired"
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let node = Node::start(config);
@@ -117,7 +124,8 @@ async fn one_node_serves_its_servers_and_kills_a_silent_one() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(link.welcome().incarnation, 1);
-    node.until("the network server is up again", |status| status.nodes[0].services["network-server"] == "up").await;
+    node.until("the network server is up again", |status| status.nodes[0].services["network-server"] == "up")
+        .await;
 
     // A second node daemon on the same socket is rejected. A second instance of a service supersedes the
     // first.

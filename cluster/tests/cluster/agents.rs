@@ -62,8 +62,9 @@ impl Node {
     pub(crate) fn start(config: AgentConfig) -> Node {
         let stop = CancellationToken::new();
         let agent = run(config.clone(), stop.clone());
-        let running =
-            tokio::spawn(async { agent.await.inspect_err(|error| eprintln!("a node daemon failed: {error}")) });
+        let running = tokio::spawn(async {
+            agent.await.inspect_err(|error| eprintln!("a node daemon failed: {error}"))
+        });
         Node { config, stop, running }
     }
 

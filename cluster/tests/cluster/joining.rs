@@ -206,7 +206,11 @@ async fn who_sits_between_is_refused() {
     let error = enter(config(folder.path(), "n2"), &relay_address, &code.words).await.unwrap_err();
     assert!(error.to_string().contains("join code is wrong"), "{error}");
     assert_eq!(n1.state().borrow().members().count(), 1);
-    assert_eq!(n1.state().borrow().joins.values().next().unwrap().tries, 4, "the relayed join counts as a failed attempt");
+    assert_eq!(
+        n1.state().borrow().joins.values().next().unwrap().tries,
+        4,
+        "the relayed join counts as a failed attempt"
+    );
     relaying.await.unwrap();
 
     // A cluster that does not know the code cannot impersonate the member either.

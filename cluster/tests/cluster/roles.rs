@@ -54,26 +54,33 @@ async fn checks_move_without_their_shards_and_roles_by_order() {
     let before = nodes[0].until("every node runs the checks of its own shards", own).await;
 
     links[2].progress().set_unfit("no raw sockets");
-    let status = nodes[0].until("other nodes run the checks of n3", |status| status.nodes[2].probes == 0).await;
+    let status =
+        nodes[0].until("other nodes run the checks of n3", |status| status.nodes[2].probes == 0).await;
     assert_eq!(status.nodes[2].shards, before.nodes[2].shards, "n3 must keep its shards");
     assert_eq!(status.nodes[0].probes + status.nodes[1].probes, SHARDS);
     assert_eq!(status.nodes[2].cannot_probe, "network-server: no raw sockets");
     assert_eq!((status.nodes[2].unfit.as_str(), status.can_lose), ("", 1));
     links[2].progress().set_unfit("");
-    nodes[0].until("n3 runs its checks again", |status| status.nodes[2].probes == status.nodes[2].shards).await;
+    nodes[0]
+        .until("n3 runs its checks again", |status| status.nodes[2].probes == status.nodes[2].shards)
+        .await;
 
     let order = async |node: &str, roles: &str| {
         nodes[1].ask(Method::POST, "/v1/cluster/roles", json!({ "node": node, "roles": roles })).await
     };
     order("n3", "network-server").await.unwrap();
-    let status = nodes[0].until("the shards of n3 have left by planned moves", |status| status.nodes[2].shards == 0).await;
+    let status = nodes[0]
+        .until("the shards of n3 have left by planned moves", |status| status.nodes[2].shards == 0)
+        .await;
     assert_eq!(status.nodes[2].roles, ["network-server"]);
     assert_eq!(status.nodes[2].roles_off, ["data-server"]);
     assert!(status.failovers.is_empty(), "{:?}", status.failovers);
     order("n2", "data-server").await.unwrap();
     nodes[0].until("other nodes run the checks of n2", |status| status.nodes[1].probes == 0).await;
     order("n1", "network-server").await.unwrap();
-    nodes[0].until("n2 owns all shards", |status| status.nodes[1].shards == SHARDS && status.moves == 0).await;
+    nodes[0]
+        .until("n2 owns all shards", |status| status.nodes[1].shards == SHARDS && status.moves == 0)
+        .await;
 
     for (node, roles, part) in [
         ("n2", "none", "nobody would take agents' files"),

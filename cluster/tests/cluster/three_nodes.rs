@@ -40,7 +40,9 @@ async fn start_admitted(first: &RaftNode, config: Config) -> (RaftNode, Config) 
         console_address: String::new(),
         version: "0.1.0".to_owned(),
     };
-    let Applied::Admitted(node) = first.propose(admit).await.unwrap() else { panic!("the node was not admitted") };
+    let Applied::Admitted(node) = first.propose(admit).await.unwrap() else {
+        panic!("the node was not admitted")
+    };
     let state = first.state().borrow().clone();
     let peers: BTreeMap<u64, Peer> = state
         .nodes

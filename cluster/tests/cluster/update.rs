@@ -116,7 +116,11 @@ async fn until(
                 return (status, restarted);
             }
         }
-        assert!(begun.elapsed() < LIMIT * 4, "timed out waiting until {what}; {:#?}", nodes[0].status().await);
+        assert!(
+            begun.elapsed() < LIMIT * 4,
+            "timed out waiting until {what}; {:#?}",
+            nodes[0].status().await
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

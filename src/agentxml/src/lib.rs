@@ -62,8 +62,10 @@ pub enum XmlError {
     BadCharacter { line: usize, code: u32 },
     #[error("line {line}: document type declarations are not allowed; remove <!DOCTYPE ...>")]
     Doctype { line: usize },
-    #[error("line {line}: unknown entity &{name}; use &amp; &lt; &gt; &quot; &apos; or a numeric character \
-     reference")]
+    #[error(
+        "line {line}: unknown entity &{name}; use &amp; &lt; &gt; &quot; &apos; or a numeric character \
+     reference"
+    )]
     UnknownEntity { line: usize, name: String },
     #[error("line {line}: more than {limit} {what}; send a smaller file")]
     Limit { line: usize, what: &'static str, limit: usize },

@@ -48,7 +48,9 @@ impl Clock<'_> {
             true => Ok(time),
             false => Err("it is before 1970 or too far in the future".to_owned()),
         });
-        usual.map_err(|why| format!("invalid timestamp {:?}: {why}", text.chars().take(60).collect::<String>()))
+        usual.map_err(|why| {
+            format!("invalid timestamp {:?}: {why}", text.chars().take(60).collect::<String>())
+        })
     }
 
     fn date(&self, text: &str) -> Result<i64, String> {

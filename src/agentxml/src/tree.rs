@@ -212,7 +212,13 @@ impl<'t> Builder<'t> {
             Some(element) if !element.children.is_empty() && blank(text) && blank(&element.text) => {}
             Some(element) if element.text.is_empty() && text.len() <= limit => element.text = piece,
             Some(element) if element.text.len() + text.len() <= limit => element.text.to_mut().push_str(text),
-            Some(_) => return Err(XmlError::Limit { line: self.line(at), what: "bytes of text in one element", limit }),
+            Some(_) => {
+                return Err(XmlError::Limit {
+                    line: self.line(at),
+                    what: "bytes of text in one element",
+                    limit,
+                });
+            }
             None if text.trim().is_empty() => {}
             None => return Err(self.malformed(at, "text outside the root element")),
         }

@@ -120,14 +120,19 @@ async fn only_what_its_owner_alone_writes_is_run() {
     let page = node.script("page", "#!/bin/sh\n");
     node.script("text-me", "#!/bin/sh\n");
     let why = node.refused("pgae").await;
-    assert!(why.contains("command pgae not found in ") && why.ends_with("; available: page, text-me"), "{why}");
+    assert!(
+        why.contains("command pgae not found in ") && why.ends_with("; available: page, text-me"),
+        "{why}"
+    );
     for outside in ["../socket", "/bin/true", "..", ""] {
         assert!(node.refused(outside).await.contains("is not a valid program name"), "{outside}");
     }
     // Only root can change the owner of a file.
     if nix::unistd::geteuid().is_root() {
         std::os::unix::fs::chown(&page, Some(12_345), None).unwrap();
-        assert!(node.refused("page").await.contains("is not owned by root, so it will not be run: chown root /"));
+        assert!(
+            node.refused("page").await.contains("is not owned by root, so it will not be run: chown root /")
+        );
         std::os::unix::fs::chown(&page, Some(0), None).unwrap();
     }
     mode(&page, 0o775);

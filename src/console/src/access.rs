@@ -63,7 +63,9 @@ impl FromRequestParts<Arc<App>> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<App>) -> Result<Caller, Refused> {
         let caller = parts.extensions.get::<Caller>().cloned();
-        caller.ok_or_else(|| Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in"))
+        caller.ok_or_else(|| {
+            Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in")
+        })
     }
 }
 
@@ -123,8 +125,9 @@ impl Caller {
             )));
         }
         let mut key = [0; 16];
-        rand::fill(&mut key)
-            .map_err(|_| Refused::internal("the system's random number generator failed; restart this machine"))?;
+        rand::fill(&mut key).map_err(|_| {
+            Refused::internal("the system's random number generator failed; restart this machine")
+        })?;
         let Who { name, means, address, .. } = self.who.clone();
         Ok(By { user: name, means, address, operation: self.operation.to_owned(), key })
     }
@@ -215,8 +218,8 @@ impl Caller {
 pub(crate) async fn ask(app: &App, path: &str, body: &Value) -> Result<Value, Refused> {
     let asked = elpis_node_api::request::<Value>(&app.node.socket, Method::POST, path, Some(body));
     let done = tokio::time::timeout(PATIENCE, asked).await;
-    let done = done
-        .map_err(|_| Refused::unavailable("The node daemon did not respond. Check the Cluster page."))?;
+    let done =
+        done.map_err(|_| Refused::unavailable("The node daemon did not respond. Check the Cluster page."))?;
     done.map_err(refusal)
 }
 

@@ -98,9 +98,9 @@ fn objects(touched: &[Touched]) -> Value {
 }
 
 fn module_id(text: &str) -> Result<ModuleId, Refused> {
-    text.parse()
-        .map(ModuleId)
-        .map_err(|_| Refused::bad(format!("{text:?} is not a valid module ID; `elpis module list` shows the IDs")))
+    text.parse().map(ModuleId).map_err(|_| {
+        Refused::bad(format!("{text:?} is not a valid module ID; `elpis module list` shows the IDs"))
+    })
 }
 
 #[derive(Deserialize)]

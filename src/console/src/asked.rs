@@ -20,9 +20,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
             Err(error) => {
                 let why = error.body_text();
                 let why = why.strip_prefix("Failed to deserialize query string: ").unwrap_or(&why);
-                let text = format!(
-                    "invalid query string: {why}; correct it or remove it from the URL"
-                );
+                let text = format!("invalid query string: {why}; correct it or remove it from the URL");
                 Err(answer(parts.uri.path(), Refused::bad(text)))
             }
         }

@@ -115,8 +115,9 @@ async fn give(caller: &Caller, app: &Arc<App>, given: Given) -> Result<(), Refus
             found.ok_or_else(none)?.pem.expose().to_owned()
         }
     };
-    let facts = given::check(pem.as_bytes(), app.now())
-        .map_err(|why| Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("certificate rejected: {why}")))?;
+    let facts = given::check(pem.as_bytes(), app.now()).map_err(|why| {
+        Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("certificate rejected: {why}"))
+    })?;
     change(app, move |shown| shown.give(pem.as_bytes())).await?;
     caller.note(app, &format!("certificate for {}, SHA-256 {}", facts.names.join(", "), facts.sha256)).await
 }

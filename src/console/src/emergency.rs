@@ -102,7 +102,9 @@ pub fn spend(folder: &Path, typed: &str) -> std::result::Result<(), String> {
     }
     match (right, kept.tries) {
         (true, _) => Ok(()),
-        (false, 0) => Err("incorrect code; after five failed attempts, the code is no longer valid".to_owned()),
+        (false, 0) => {
+            Err("incorrect code; after five failed attempts, the code is no longer valid".to_owned())
+        }
         (false, left) => Err(format!("incorrect code; attempts left: {left}")),
     }
 }
@@ -125,8 +127,11 @@ async fn worked<T: Send + 'static>(
 ) -> std::result::Result<T, Refused> {
     let folder = folder(app)?;
     let done = tokio::task::spawn_blocking(move || work(&folder)).await;
-    done.unwrap_or_else(|error| Err(Error::other(error)))
-        .map_err(|error| Refused::internal(format!("cannot access the emergency login code: {error}; check whether the disk is full")))
+    done.unwrap_or_else(|error| Err(Error::other(error))).map_err(|error| {
+        Refused::internal(format!(
+            "cannot access the emergency login code: {error}; check whether the disk is full"
+        ))
+    })
 }
 
 /// Returns the creation time of the current code in Unix seconds, or `None` if there is no code.
@@ -205,7 +210,10 @@ mod tests {
         let first = make(folder.path(), 7).unwrap();
         let code = make(folder.path(), 8).unwrap();
         assert_eq!((code.len(), code.matches('-').count()), (24, 4), "{code}");
-        assert!(spend(folder.path(), &first).unwrap_err().contains("attempts left: 4"), "a new code must invalidate the previous one");
+        assert!(
+            spend(folder.path(), &first).unwrap_err().contains("attempts left: 4"),
+            "a new code must invalidate the previous one"
+        );
         assert_eq!(kept(folder.path()).unwrap().map(|(_, kept)| kept.made), Some(8));
         let file = std::fs::read_to_string(folder.path().join(FILE)).unwrap();
         assert!(!file.contains(&code) && !file.contains(&plain(&code)), "{file}");

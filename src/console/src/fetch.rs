@@ -75,7 +75,11 @@ async fn request(address: &str, settings: &OutboundSettings) -> Result<Body, Str
     let response = response.map_err(|_| format!("{host} did not respond within {} s", ANSWER.as_secs()))?;
     let response = response.map_err(|error| format!("{host}: {}", outbound.describe_error(&error)))?;
     if !response.status().is_success() {
-        return Err(format!("{} responded with {}", response.url().host_str().unwrap_or(&host), response.status()));
+        return Err(format!(
+            "{} responded with {}",
+            response.url().host_str().unwrap_or(&host),
+            response.status()
+        ));
     }
     Ok(response.into())
 }

@@ -144,7 +144,9 @@ pub(crate) async fn submit(
     let done =
         match [&choice.samples, &choice.texts, &choice.events].iter().all(|input| input.given().is_some()) {
             true => choose(&view.caller, &app, &choice).await,
-            false => Err(Refused::bad("retention must not be empty; enter a number of days, or 0 to keep data forever")),
+            false => Err(Refused::bad(
+                "retention must not be empty; enter a number of days, or 0 to keep data forever",
+            )),
         };
     let stands = Kept::read(&view.caller.store(&app)?, view.now).await?;
     Ok(match done {

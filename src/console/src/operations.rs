@@ -434,7 +434,11 @@ mod tests {
     fn each_operation_is_there_once_and_its_path_names_its_arguments() {
         let mut seen = HashSet::new();
         for one in OPERATIONS {
-            assert!(seen.insert(one.name) && seen.insert(one.help), "{} has a duplicate name or summary", one.name);
+            assert!(
+                seen.insert(one.name) && seen.insert(one.help),
+                "{} has a duplicate name or summary",
+                one.name
+            );
             let in_path: Vec<&str> =
                 one.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect();
             let named: Vec<&str> = one

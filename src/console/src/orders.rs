@@ -64,9 +64,7 @@ impl Order {
             Order::Drain => "Drain a node: moves all its work to other nodes without interruption",
             Order::Undrain => "Undrain a node: assigns work to it again",
             Order::Switchover => "Make a node the primary database",
-            Order::Replace => {
-                "Replace a failed node: shows the join code to enter on the new machine"
-            }
+            Order::Replace => "Replace a failed node: shows the join code to enter on the new machine",
             Order::Remove => "Remove a node from the cluster permanently",
             Order::AddAddress => "Add a virtual IP",
             Order::RemoveAddress => "Remove a virtual IP",
@@ -109,8 +107,10 @@ async fn give(
         }
         (Order::Roles, Some(node)) if !node.is_empty() => {
             let roles = roles.ok_or_else(|| {
-                Refused::bad("Specify the roles, such as data-server,console, or all, or none. You can also add \
-                 no-database.")
+                Refused::bad(
+                    "Specify the roles, such as data-server,console, or all, or none. You can also add \
+                 no-database.",
+                )
             })?;
             json!({ "node": node, "roles": roles })
         }
@@ -177,7 +177,9 @@ fn said(order: Order, node: &str, done: &Value) -> String {
     let text = |name: &str| done[name].as_str().unwrap_or_default();
     let (address, words) = (text("address"), text("words"));
     match order {
-        Order::AddNode => format!("On the new machine, press j or run elpis join, and enter: {address} {words}"),
+        Order::AddNode => {
+            format!("On the new machine, press j or run elpis join, and enter: {address} {words}")
+        }
         Order::Replace => {
             format!(
                 "On the machine that replaces {node}, press j or run elpis join, and enter: {address} \

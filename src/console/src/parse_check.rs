@@ -148,7 +148,11 @@ fn tries(rest: &mut Vec<&str>, is_icmp: bool) -> Result<u32, CheckError> {
     }
     let most = if is_icmp { 1..=20 } else { 0..=10 };
     let Some(number) = number.parse::<u32>().ok().filter(|number| most.contains(number)) else {
-        return no(format!("invalid value in {word} {number}; write a number from {} to {}", most.start(), most.end()));
+        return no(format!(
+            "invalid value in {word} {number}; write a number from {} to {}",
+            most.start(),
+            most.end()
+        ));
     };
     rest.truncate(rest.len() - 2);
     Ok(if is_icmp { number } else { number + 1 })
@@ -172,7 +176,9 @@ fn exchange(family: &str, kind: &str, target: &str, rest: &[&str]) -> Result<Che
             "expect" => &mut check.expect,
             other => return no(format!("unknown keyword {other:?}; write send TEXT or expect REGEX")),
         };
-        let Some(text) = rest.next() else { return no(format!("{word} needs a value; write {word} \"TEXT\"")) };
+        let Some(text) = rest.next() else {
+            return no(format!("{word} needs a value; write {word} \"TEXT\""));
+        };
         if !field.is_empty() {
             return no(format!("{word} appears twice; separate exchanges with | inside one text"));
         }
@@ -215,7 +221,9 @@ fn snmp(target: &str, rest: &[&str]) -> Result<Check, CheckError> {
                 named = true;
                 (*word).clone_into(&mut check.community);
             }
-            _ => return no(format!("unexpected argument {word:?}; write snmp HOST OID [COMMUNITY] [v1|v2c]")),
+            _ => {
+                return no(format!("unexpected argument {word:?}; write snmp HOST OID [COMMUNITY] [v1|v2c]"));
+            }
         }
     }
     Ok(check)

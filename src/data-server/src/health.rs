@@ -86,7 +86,10 @@ impl Health {
             .iter()
             .filter(|(_, (since, _))| since.elapsed() > PATIENCE)
             .map(|(part, (since, why))| {
-                format!("database requests have been failing for {} s ({part}): {why}", since.elapsed().as_secs())
+                format!(
+                    "database requests have been failing for {} s ({part}): {why}",
+                    since.elapsed().as_secs()
+                )
             })
             .next();
         match (worst, inner.unfit) {

@@ -88,11 +88,7 @@ pub(crate) async fn serve(
         given.send_replace(Given { under_way: false, last: Some(Instant::now()) });
         match done {
             Some(Ok(bytes)) => {
-                tracing::info!(
-                    bytes,
-                    seconds = begin.elapsed().as_secs_f32(),
-                    "sent a copy of the database"
-                );
+                tracing::info!(bytes, seconds = begin.elapsed().as_secs_f32(), "sent a copy of the database");
             }
             Some(Err(error)) => tracing::warn!(%error, "failed to send a copy of the database"),
             None => return,
@@ -128,8 +124,10 @@ pub(crate) fn copying(folder: &Folder, target: &str, errors: Stdio) -> Result<Ch
 async fn give(config: &Config, folder: &Folder, mut to: UnixStream) -> Result<u64, Error> {
     let errors = folder.open_log()?;
     let mut child = copying(folder, "tmp/backup", errors.into())?;
-    let mut from =
-        child.stdout.take().ok_or_else(|| Error::Other("cannot capture the output of mariadb-backup".to_owned()))?;
+    let mut from = child
+        .stdout
+        .take()
+        .ok_or_else(|| Error::Other("cannot capture the output of mariadb-backup".to_owned()))?;
     let broken = |e| Error::File("the database transfer was interrupted".to_owned(), e);
     to.write_all(&[VERSION]).await.map_err(broken)?;
     let (begin, mut bytes, mut piece) = (Instant::now(), 0u64, vec![0; PIECE]);
@@ -257,7 +255,8 @@ async fn fetch_once(folder: &Folder, primary: NodeId) -> Result<String, Error> {
         .kill_on_drop(true)
         .spawn()
         .map_err(|e| Error::File("cannot start mbstream".to_owned(), e))?;
-    let mut to = child.stdin.take().ok_or_else(|| Error::Other("cannot open the input of mbstream".to_owned()))?;
+    let mut to =
+        child.stdin.take().ok_or_else(|| Error::Other("cannot open the input of mbstream".to_owned()))?;
     let (mut bytes, mut piece, mut held) = (0u64, vec![0; PIECE], 0);
     loop {
         let count = within(from.read(&mut piece[held..])).await?;

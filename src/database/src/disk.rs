@@ -197,8 +197,10 @@ impl Watch {
                 self.known.reserve = 0;
                 self.events.say(
                     "disk",
-                    &format!("the database disk is full: the {mib} MiB reserve file was deleted so that the \
-                     server can start and replicate; it will be recreated when space is available"),
+                    &format!(
+                        "the database disk is full: the {mib} MiB reserve file was deleted so that the \
+                     server can start and replicate; it will be recreated when space is available"
+                    ),
                 );
                 self.measure();
             }

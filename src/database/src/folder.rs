@@ -154,8 +154,7 @@ impl Folder {
     /// Replaces the data directory with `new`.
     pub(crate) fn replace(&self, new: &Path) -> Result<(), Error> {
         let (data, old) = (self.data(), self.path("old"));
-        let failed =
-            |e| Error::File(format!("cannot move {} to {}", new.display(), data.display()), e);
+        let failed = |e| Error::File(format!("cannot move {} to {}", new.display(), data.display()), e);
         let _ = fs::remove_dir_all(&old);
         // The programs that wrote the new copy did not sync every file. If the rename survives a power
         // failure, the contents must too.
@@ -248,8 +247,8 @@ pub fn user_name() -> Result<String, Error> {
     let uid = nix::unistd::geteuid();
     match nix::unistd::User::from_uid(uid) {
         Ok(Some(user)) => Ok(user.name),
-        _ => {
-            Err(Error::Other(format!("user ID {uid} has no name, which MariaDB requires; add the user to /etc/passwd")))
-        }
+        _ => Err(Error::Other(format!(
+            "user ID {uid} has no name, which MariaDB requires; add the user to /etc/passwd"
+        ))),
     }
 }

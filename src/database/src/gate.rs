@@ -278,10 +278,10 @@ impl Shared {
             wire::send(&mut stream, self.kind, ask).await?;
             match wire::answer(&mut stream).await? {
                 Answer::Welcome => Ok(stream),
-                Answer::Refused => {
-                    Err(other("the remote database proxy rejected the request, which it does not or no longer \
-                     serves"))
-                }
+                Answer::Refused => Err(other(
+                    "the remote database proxy rejected the request, which it does not or no longer \
+                     serves",
+                )),
             }
         };
         timeout(BEGIN, begin).await.map_err(|_| other("the remote database proxy did not respond"))?
@@ -382,7 +382,9 @@ async fn from_replica(shared: Arc<Shared>, stream: TcpStream) -> std::io::Result
 
 /// Forwards a seed request from this node's supervisor to the primary.
 async fn from_copier(shared: Arc<Shared>, stream: UnixStream) -> std::io::Result<()> {
-    let Some((primary, _)) = shared.primary() else { return Err(other("the cluster does not manage this database")) };
+    let Some((primary, _)) = shared.primary() else {
+        return Err(other("the cluster does not manage this database"));
+    };
     relay(stream, shared.peer(primary, Ask::Copy).await?, None::<&Shared>).await
 }
 

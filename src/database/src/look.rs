@@ -46,8 +46,10 @@ pub(crate) async fn look(
     wanted: Wanted,
 ) -> Result<(Local, Aside), Error> {
     let server = sql.ask("reading server variables", SERVER).await?;
-    let server = server.first().ok_or_else(|| Error::Other("MariaDB returned no server variables".to_owned()))?;
-    let replica = if wanted.replica { sql.ask("reading the replication status", REPLICA).await? } else { Vec::new() };
+    let server =
+        server.first().ok_or_else(|| Error::Other("MariaDB returned no server variables".to_owned()))?;
+    let replica =
+        if wanted.replica { sql.ask("reading the replication status", REPLICA).await? } else { Vec::new() };
     let waits = wanted.waits && count(sql, "counting waiting commits", WAITING).await? > 0;
     let stuck = waits && count(sql, "counting stuck commits", STUCK).await? > 0;
     let on = |column: &str| text(server, column) == "1";

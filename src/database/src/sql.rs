@@ -124,7 +124,8 @@ pub(crate) fn quoted(text: &str) -> Result<String, Error> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
     if text.is_empty() || !text.chars().all(plain) {
         return Err(Error::Other(
-            "a name or password is empty or contains characters other than letters, digits and -_./".to_owned(),
+            "a name or password is empty or contains characters other than letters, digits and -_./"
+                .to_owned(),
         ));
     }
     Ok(format!("'{text}'"))

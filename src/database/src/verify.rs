@@ -97,7 +97,8 @@ pub(crate) async fn coordinates(primary: &mut MySqlConnection) -> Result<(String
     };
     let (file, at) = (of("binlog_snapshot_file"), of("binlog_snapshot_position"));
     let plain = file.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-');
-    let at: u64 = at.parse().map_err(|_| Error::Other("the server reported no snapshot position".to_owned()))?;
+    let at: u64 =
+        at.parse().map_err(|_| Error::Other("the server reported no snapshot position".to_owned()))?;
     if !plain {
         return Err(Error::Other(format!("the server reported an invalid binary log name: {file:?}")));
     }
@@ -122,13 +123,17 @@ async fn stands_at(local: &mut Sql, seq: u64) -> Result<(), Error> {
     let begin = Instant::now();
     loop {
         let rows = local.ask("reading the replication status", crate::sql::REPLICA).await?;
-        let row = rows.first().ok_or_else(|| Error::Other("this replica has no replication source".to_owned()))?;
+        let row =
+            rows.first().ok_or_else(|| Error::Other("this replica has no replication source".to_owned()))?;
         if text(row, "Slave_SQL_Running") == "No" {
-            let position = local.ask("reading the replication position", "SELECT @@gtid_slave_pos AS position").await?;
+            let position =
+                local.ask("reading the replication position", "SELECT @@gtid_slave_pos AS position").await?;
             let at = position.first().map(|row| sequence(&text(row, "position"))).unwrap_or(0);
             return match at == seq {
                 true => Ok(()),
-                false => Err(Error::Other(format!("the replica stopped at sequence number {at}, but the primary's snapshot is at {seq}"))),
+                false => Err(Error::Other(format!(
+                    "the replica stopped at sequence number {at}, but the primary's snapshot is at {seq}"
+                ))),
             };
         }
         if begin.elapsed() > REACH {

@@ -1,4 +1,4 @@
-//! The command line: what commands there are and what they take. No work is done here.
+//! Command-line definitions: commands, options and help texts. The commands are implemented elsewhere.
 
 mod alerts;
 mod appliance;
@@ -36,11 +36,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 success; 1 failure, with the reason on standard error; 2 wrong usage;
-3 (servers only) another process of the same kind took over.
+Exit codes: 0 success; 1 failure, with the reason on standard error; 2 usage error;
+3 (daemons only) another instance took over.
 
-Which cluster a command talks to: the development cluster in the folder given by --dir or ELPIS_DEV_DIR; otherwise
-this machine's node (/run/elpis); otherwise the development cluster in ./.elpis-dev.";
+Commands connect to the development cluster in --dir or ELPIS_DEV_DIR if one is given, otherwise to
+this machine's node (/run/elpis), otherwise to the development cluster in ./.elpis-dev.";
 
 /// High-availability monitoring, wire-compatible with Pandora FMS.
 #[derive(Debug, Parser)]
@@ -52,50 +52,51 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// What every operator's command takes.
+/// Options that every command accepts.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Scope {
-    /// Folder of a development cluster
-    #[arg(long, global = true, env = "ELPIS_DEV_DIR", value_name = "DIR", help_heading = "Which cluster")]
+    /// Directory of a development cluster
+    #[arg(long, global = true, env = "ELPIS_DEV_DIR", value_name = "DIR", help_heading = "Global options")]
     pub(crate) dir: Option<PathBuf>,
-    /// Talk to this node of the development cluster instead of the first one that answers
-    #[arg(long, global = true, value_name = "NODE", help_heading = "Which cluster")]
+    /// Connect to this node of the development cluster instead of the first one that responds
+    #[arg(long, global = true, value_name = "NODE", help_heading = "Global options")]
     pub(crate) on: Option<String>,
     /// Print JSON
-    #[arg(long, global = true, help_heading = "Which cluster")]
+    #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) json: bool,
-    /// Only look, as a reader: every change is refused
-    #[arg(long, global = true, help_heading = "Which cluster")]
+    /// Connect as a viewer, so that every change is rejected
+    #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) read_only: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the node agent, or manage a node: drain, undrain, remove, replace, log level
+    /// Drain, undrain, remove or replace a node, or set its log level. Without a subcommand: run the node
+    /// daemon
     Node(NodeCommand),
-    /// Run the gate that connects this node's servers to the database
+    /// Run the database proxy, which connects this node's services to the primary
     DbGate(DbGateOptions),
-    /// Run the server that receives agents' files
+    /// Run the Tentacle server, which receives agent reports
     TentacleServer(TentacleServerOptions),
-    /// Run the server that turns agents' files into samples
+    /// Run the data server, which evaluates and stores samples
     DataServer(DataServerOptions),
-    /// Run the server that performs network checks
+    /// Run the network server, which performs network checks
     NetworkServer(NetworkServerOptions),
-    /// Run what runs once in the cluster, such as the purge of old data, while the cluster gives it to this node
+    /// Run the worker, which executes cluster-wide jobs such as notifications and housekeeping
     Worker(WorkerOptions),
-    /// Run one command of an alert; systemd or the worker starts it, with a socket as standard input
+    /// Run one alert command. Started by systemd or the worker, with a socket as standard input
     #[command(name = "run-command", hide = true)]
     Runner(RunCommandOptions),
     /// Run the web console and the API
     Console(ConsoleOptions),
-    /// Hold the virtual addresses that the cluster assigns to this node (needs CAP_NET_ADMIN and CAP_NET_RAW)
+    /// Run the virtual IP manager (needs CAP_NET_ADMIN and CAP_NET_RAW)
     AddressKeeper(AddressKeeperOptions),
-    /// Send this machine's journal to a log server, as syslog over TLS (RFC 5424, RFC 5425)
+    /// Forward this machine's journal to a syslog server over TLS (RFC 5424, RFC 5425)
     LogForwarder(LogForwarderOptions),
-    /// Form a cluster, add nodes, and show its status
+    /// Create a cluster, add nodes and show their status
     #[command(subcommand)]
     Cluster(Cluster),
-    /// Join this machine's node to a cluster, with the words from `elpis cluster add-node`
+    /// Join a cluster, using the join code from `elpis cluster add-node`
     Join(Join),
     /// List, show, add, change and delete agents
     #[command(subcommand)]
@@ -106,59 +107,59 @@ pub(crate) enum Command {
     /// Add, list and change network checks
     #[command(subcommand)]
     Check(Check),
-    /// List, add, change and delete groups of agents
+    /// List, add, change and delete agent groups
     #[command(subcommand)]
     Group(Group),
-    /// Show or change what holds for all agents, on every node: time zone, password of agents, when silence counts
+    /// Show or change cluster-wide settings, such as the time zone and the agent password
     Settings {
         #[command(subcommand)]
         order: Option<General>,
     },
-    /// Write the whole set-up to a file, or make what a file describes
+    /// Export or apply the monitoring configuration as YAML
     #[command(subcommand)]
     Config(Config),
-    /// Show who changed what, and take changes back
+    /// Show the audit log and undo changes
     #[command(subcommand)]
     Audit(Audit),
-    /// List what is broken now, and say who has it
+    /// List and acknowledge current problems
     #[command(subcommand)]
     Problem(Problem),
-    /// Say who is told of problems, by mail or by a web service, and see what was sent
+    /// Manage alert rules and notification channels, and show the notification log
     #[command(subcommand)]
     Alert(Alert),
-    /// Hold alerts back while something is worked on
+    /// Suppress alerts during maintenance
     #[command(subcommand)]
     Downtime(Downtime),
-    /// List events, and say how far you are with them
+    /// List events, validate them and add notes
     #[command(subcommand)]
     Event(Event),
-    /// Ask the run ledger which checks ran, were missed, or ran twice
+    /// Count scheduled check runs that completed, were missed or ran twice
     #[command(subcommand)]
     Ledger(Ledger),
-    /// List what runs once in the cluster, such as the purge of old data, and have it run now
+    /// List and run cluster-wide background jobs
     #[command(subcommand)]
     Job(Job),
-    /// Keep the database small: delete what is too old, thin out old numbers. Happens each hour by itself
+    /// Delete expired data and downsample old samples now, instead of at the next hourly run
     #[command(subcommand)]
     Maintenance(Maintenance),
-    /// Manage the console's users
+    /// Manage console users
     #[command(subcommand)]
     User(User),
-    /// Manage the database: schema, primary, and how long data is kept
+    /// Manage the database: size, retention, primary and schema
     #[command(subcommand)]
     Database(Database),
-    /// Move old samples and events to a history database, and see how far that is
+    /// Archive old samples and events in a history database
     #[command(subcommand)]
     History(History),
-    /// Back the database up, and restore it when everything else is lost
+    /// Back up and restore the database
     #[command(subcommand)]
     Backup(Backup),
-    /// Update all nodes of a cluster of appliances, one after the other. Without a subcommand: show the progress
+    /// Run a rolling update of all appliances. Without a subcommand: show its progress
     Update {
         #[command(subcommand)]
         order: Option<Update>,
     },
-    /// Manage the certificate of this node's console and Tentacle server. Without a subcommand: show it
+    /// Manage this node's TLS certificate. Without a subcommand: show it
     Certificate {
         #[command(subcommand)]
         order: Option<Certificate>,
@@ -166,15 +167,15 @@ pub(crate) enum Command {
     /// Send and fetch files over Tentacle
     #[command(subcommand)]
     TentacleClient(TentacleClient),
-    /// Collect logs and status in one file for remote diagnosis, without passwords, keys or tokens
+    /// Collect logs and status for remote diagnosis, without passwords, keys or tokens
     SupportBundle(SupportBundle),
-    /// Manage this machine, if it is an appliance: disk, address, encryption, SSH, reset
+    /// Manage this appliance: disk, IP address, encryption, SSH and reset
     #[command(subcommand)]
     Appliance(Appliance),
-    /// Run a whole cluster in one folder of this machine, for development, testing and trying out
+    /// Run a whole cluster on this machine, for development and evaluation
     #[command(subcommand)]
     Dev(Dev),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completion { shell: Shell },
 }
 
@@ -193,7 +194,7 @@ pub(crate) enum TentacleClient {
         server: TentacleTarget,
         #[arg(required = true)]
         names: Vec<String>,
-        /// Folder to save the files in
+        /// Directory to save the files in
         #[arg(long, default_value = ".")]
         into: PathBuf,
     },
@@ -201,10 +202,10 @@ pub(crate) enum TentacleClient {
 
 #[derive(Args, Debug)]
 pub(crate) struct SupportBundle {
-    /// File to write; by default elpis-support-TIME.tar.gz in the current folder
+    /// Output file; by default elpis-support-TIME.tar.gz in the current directory
     #[arg(long, value_name = "FILE.tar.gz")]
     pub(crate) out: Option<PathBuf>,
-    /// How much of the end of each log to include, in MiB
+    /// Maximum size of each log, in MiB; the newest lines are included
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub(crate) log_mib: u32,
 }
@@ -220,10 +221,10 @@ pub(crate) struct TentacleTarget {
     /// Use TLS and verify the server's certificate against this CA (PEM)
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
-    /// File with the server's password; "-" reads standard input
+    /// Read the server's password from FILE ("-" for standard input)
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
-    /// How long the server may stay silent
+    /// How long to wait for each response from the server
     #[arg(long, value_name = "DURATION", default_value_t = 30, value_parser = crate::operate::time::seconds_in(1..=3_600))]
     pub(crate) timeout: u32,
 }
@@ -237,7 +238,7 @@ pub(crate) fn completion(shell: Shell) -> ExitCode {
 }
 
 impl Command {
-    /// It does more than ask the console, which would refuse it to a reader.
+    /// Whether the command acts locally, where the console's permission check cannot reject it for a viewer.
     pub(crate) fn changes_this_machine(&self) -> bool {
         match self {
             Command::Join(_) | Command::Appliance(_) | Command::Dev(_) => true,

@@ -38,8 +38,10 @@ fn main() -> ExitCode {
     }
     let cli = Cli::parse();
     if cli.scope.read_only && cli.command.changes_this_machine() {
-        eprintln!("elpis: this command changes this machine, which --read-only does not allow; omit the option \
-         to run it");
+        eprintln!(
+            "elpis: this command changes this machine, which --read-only does not allow; omit the option \
+         to run it"
+        );
         return ExitCode::FAILURE;
     }
     match cli.command {

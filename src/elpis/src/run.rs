@@ -46,7 +46,9 @@ const USAGE: u8 = 2;
 
 pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     let Some(options) = options else {
-        eprintln!("elpis: `elpis node` requires --data, --name and the node's addresses; see `elpis node --help`");
+        eprintln!(
+            "elpis: `elpis node` requires --data, --name and the node's addresses; see `elpis node --help`"
+        );
         return ExitCode::from(USAGE);
     };
     let mut roles = Vec::new();
@@ -125,7 +127,8 @@ fn own_users(wanted: bool) -> Result<BTreeMap<u32, Role>> {
     rustix::thread::clear_ambient_capability_set().context("cannot clear the ambient capabilities")?;
     for role in BUILT {
         let name = format!("elpis-{}", role.as_str());
-        let user = nix::unistd::User::from_name(&name).with_context(|| format!("cannot look up user {name}"))?;
+        let user =
+            nix::unistd::User::from_name(&name).with_context(|| format!("cannot look up user {name}"))?;
         let user = user.with_context(|| format!("user {name} does not exist"))?;
         users.insert(user.uid.as_raw(), *role);
     }
@@ -240,7 +243,9 @@ pub(crate) fn console(options: ConsoleOptions) -> ExitCode {
 fn ended(how: Ended) -> Result<()> {
     match how {
         Ended::Stopped => Ok(()),
-        Ended::Superseded => Err(LinkError::Superseded("another process registered for the same role".into()).into()),
+        Ended::Superseded => {
+            Err(LinkError::Superseded("another process registered for the same role".into()).into())
+        }
     }
 }
 

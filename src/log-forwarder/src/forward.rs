@@ -253,7 +253,9 @@ impl Forwarder {
             Err(error) => {
                 let why = format!("cannot write {}: {error}", file.display());
                 if self.unwritten != why {
-                    tracing::warn!("{why}; forwarding continues, but some entries will be resent after a restart");
+                    tracing::warn!(
+                        "{why}; forwarding continues, but some entries will be resent after a restart"
+                    );
                     self.unwritten = why;
                 }
             }

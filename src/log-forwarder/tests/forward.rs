@@ -102,7 +102,8 @@ impl World {
     }
 
     async fn accept(&self) -> std::io::Result<TlsStream<TcpStream>> {
-        let (stream, _) = timeout(SOON, self.listener.accept()).await.expect("the forwarder did not connect")?;
+        let (stream, _) =
+            timeout(SOON, self.listener.accept()).await.expect("the forwarder did not connect")?;
         timeout(SOON, self.acceptor.accept(stream)).await.expect("the TLS handshake timed out")
     }
 
@@ -201,7 +202,9 @@ async fn it_goes_on_where_it_was_and_only_to_whom_it_knows() {
         let forwarder = world.begin();
         let refused = match world.accept().await {
             // With TLS 1.3, the client's rejection arrives after the handshake.
-            Ok(mut stream) => timeout(SOON, stream.read_u8()).await.expect("the connection stayed open").is_err(),
+            Ok(mut stream) => {
+                timeout(SOON, stream.read_u8()).await.expect("the connection stayed open").is_err()
+            }
             Err(_) => true,
         };
         assert!(refused, "{host}");

@@ -141,8 +141,10 @@ fn relative(text: &str) -> Option<Result<Threshold, String>> {
         let part = part.trim_start_matches([',', ' ']);
         let number = part.get(1..).and_then(|rest| crate::parse_number(rest.trim_end_matches('%')));
         let (Some(number), Some(sign)) = (number.filter(|n| *n > 0.0), part.chars().next()) else {
-            let why = format!("{text:?} is not a valid percentage change; use +30% for an increase, -20% for a decrease, \
-             or -20%+30%");
+            let why = format!(
+                "{text:?} is not a valid percentage change; use +30% for an increase, -20% for a decrease, \
+             or -20%+30%"
+            );
             return Some(Err(why));
         };
         *(if sign == '-' { &mut threshold.min } else { &mut threshold.max }) = number;

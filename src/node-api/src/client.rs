@@ -98,7 +98,9 @@ impl Link {
         tokio::spawn(stop.run_until_cancelled_owned(send_released(shared.clone())));
         match timeout(FIRST_CONTACT, seen).await {
             Ok(Ok(())) => Ok(Link { shared, _end: Arc::new(guard) }),
-            Ok(Err(_)) => Err(LinkError::Superseded("the node daemon closed the watch stream immediately".into())),
+            Ok(Err(_)) => {
+                Err(LinkError::Superseded("the node daemon closed the watch stream immediately".into()))
+            }
             Err(_) => Err(LinkError::Timeout {
                 what: "the first map of the watch stream".into(),
                 seconds: FIRST_CONTACT.as_secs(),
@@ -296,9 +298,7 @@ async fn follow_once(
             take_line(shared, &line, first)?;
         }
         if buffer.len() > MAX_FRAME {
-            return Err(LinkError::Malformed(format!(
-                "a watch stream line exceeds {MAX_FRAME} bytes"
-            )));
+            return Err(LinkError::Malformed(format!("a watch stream line exceeds {MAX_FRAME} bytes")));
         }
     }
 }
@@ -309,7 +309,10 @@ fn take_line(shared: &Shared, line: &[u8], first: &mut Option<oneshot::Sender<()
     }
     let frame: Frame = serde_json::from_slice(line).map_err(|e| LinkError::Malformed(e.to_string()))?;
     if frame.version != VERSION {
-        return Err(LinkError::Malformed(format!("the frame has version {}, expected {VERSION}", frame.version)));
+        return Err(LinkError::Malformed(format!(
+            "the frame has version {}, expected {VERSION}",
+            frame.version
+        )));
     }
     // Update the lease first, so that a task woken by the new map sees the lease from the same frame.
     shared.gate.set(frame.lease);
@@ -340,7 +343,10 @@ async fn beat(shared: Arc<Shared>) {
     loop {
         ticks.tick().await;
         let Some(beat) = shared.progress.beat(shared.role, shared.welcome.incarnation) else {
-            tracing::error!(role = shared.role.as_str(), "the main loop has stalled; not sending a heartbeat");
+            tracing::error!(
+                role = shared.role.as_str(),
+                "the main loop has stalled; not sending a heartbeat"
+            );
             status::say("hung: the main loop has stalled".to_owned());
             continue;
         };

@@ -29,16 +29,16 @@ const REQUEST: Duration = Duration::from_secs(30);
 pub enum LinkError {
     #[error("cannot reach the node daemon at {path}: {source}; is `elpis node` running on this machine?")]
     Connect { path: PathBuf, source: std::io::Error },
-    #[error("timed out after {seconds} s waiting for the node daemon ({what}); it is hung or the machine is \
-     overloaded")]
+    #[error(
+        "timed out after {seconds} s waiting for the node daemon ({what}); it is hung or the machine is \
+     overloaded"
+    )]
     Timeout { what: String, seconds: u64 },
     #[error("the connection to the node daemon was interrupted: {0}; it may be restarting, so try again")]
     Broken(String),
     #[error("the node daemon rejected the request ({status}): {error}")]
     Refused { status: u16, error: String },
-    #[error(
-        "cannot parse the node daemon's response: {0}; run the same version of both programs"
-    )]
+    #[error("cannot parse the node daemon's response: {0}; run the same version of both programs")]
     Malformed(String),
     #[error("this process has been superseded and must exit: {0}")]
     Superseded(String),

@@ -55,7 +55,10 @@ pub fn want(order: Option<LogOrder>) {
 /// If the directives are too long or invalid. The message describes the expected format.
 pub fn check(directives: &str) -> Result<(), String> {
     if directives.len() > LONGEST {
-        return Err(format!("log directives must be at most {LONGEST} bytes long, but {} were given", directives.len()));
+        return Err(format!(
+            "log directives must be at most {LONGEST} bytes long, but {} were given",
+            directives.len()
+        ));
     }
     let levels = LEVELS.join(", ");
     for part in directives.split(',').map(str::trim) {
@@ -95,7 +98,10 @@ mod tests {
             ["", "noisy", "DEBUG", "elpis_probe", "elpis[x{a=1}]=debug", "=debug", "info,,debug", "a b=info"]
         {
             let why = check(bad).unwrap_err();
-            assert!(why.contains("not a valid log directive") || why.contains("invalid target"), "{bad}: {why}");
+            assert!(
+                why.contains("not a valid log directive") || why.contains("invalid target"),
+                "{bad}: {why}"
+            );
         }
         assert!(check(&"a=info,".repeat(100)).unwrap_err().contains("at most"));
         assert!(!check("\u{1b}[2J=info").unwrap_err().contains('\u{1b}'));

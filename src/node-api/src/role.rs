@@ -121,8 +121,10 @@ impl FromStr for Chosen {
             known.ok_or_else(|| {
                 let name: String = name.chars().take(64).collect();
                 let names = Role::SWITCHED.map(Role::as_str).join(", ");
-                format!("{name:?} is not a selectable role; choose from {names}, all, none, {COPY} and \
-                 {NO_COPY}")
+                format!(
+                    "{name:?} is not a selectable role; choose from {names}, all, none, {COPY} and \
+                 {NO_COPY}"
+                )
             })
         };
         let (copies, names): (Vec<&str>, Vec<&str>) =

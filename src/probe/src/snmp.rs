@@ -123,11 +123,10 @@ impl Snmp {
         ask: &Ask,
         give: &mut (impl FnMut(usize, Result<Got, Failure>) + Send),
     ) -> Result<(), Failure> {
-        let socket = self
-            .sockets
-            .open(device.peer.ip())
-            .await
-            .map_err(|error| Failure::failed(format!("cannot open an SNMP socket on this node: {error}")))?;
+        let socket =
+            self.sockets.open(device.peer.ip()).await.map_err(|error| {
+                Failure::failed(format!("cannot open an SNMP socket on this node: {error}"))
+            })?;
         let deadline = Instant::now() + device.timeout;
         let mut asked = FuturesUnordered::new();
         let mut requests = group.begin(capacity);

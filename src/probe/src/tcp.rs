@@ -87,7 +87,10 @@ async fn connect(
             Err(_) if Instant::now() >= deadline => {
                 let names: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
                 let seconds = timeout.as_secs_f32();
-                why.push(format!("connection to port {port} of {} timed out after {seconds} s", names.join(", ")));
+                why.push(format!(
+                    "connection to port {port} of {} timed out after {seconds} s",
+                    names.join(", ")
+                ));
                 return Ok(Err(why.join("; ")));
             }
             Err(_) => {}
@@ -135,7 +138,9 @@ async fn talk(
         }
         return Ok("1".to_owned().into());
     }
-    let Some(exchange) = exchanges.first() else { return Err(Failure::failed("the check has no exchange to run")) };
+    let Some(exchange) = exchanges.first() else {
+        return Err(Failure::failed("the check has no exchange to run"));
+    };
     if !send(&mut stream, &exchange.send, deadline, ask).await? {
         return Err(Failure::failed("the connection was closed before all data was sent"));
     }

@@ -25,7 +25,9 @@ pub(crate) async fn run(
         return Err(Failure::failed("a UDP check needs a port from 1 to 65535; set it in the module"));
     }
     let exchanges = pattern::exchanges(check)?;
-    let Some(exchange) = exchanges.first() else { return Err(Failure::failed("the check has no exchange to run")) };
+    let Some(exchange) = exchanges.first() else {
+        return Err(Failure::failed("the check has no exchange to run"));
+    };
     // A timeout is the only sign of a wrong address, so divide the time equally among the addresses.
     let share = timeout / u32::try_from(addresses.len()).unwrap_or(1).max(1);
     let (mut why, mut budget) = (String::new(), Budget::default());

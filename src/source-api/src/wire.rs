@@ -21,8 +21,10 @@ pub enum WireError {
     #[error("a message of {0} bytes exceeds the limit of {LARGEST} bytes")]
     TooLarge(usize),
     /// The peer uses a different protocol version.
-    #[error("the peer uses protocol version {theirs}, but this process uses version {ours}; update both to the \
-     same version")]
+    #[error(
+        "the peer uses protocol version {theirs}, but this process uses version {ours}; update both to the \
+     same version"
+    )]
     Version {
         /// The peer's version.
         theirs: u16,

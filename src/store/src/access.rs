@@ -219,7 +219,9 @@ fn identified(password: &Secret, native: bool) -> Result<String, AccessError> {
     }
     let plain = password.expose();
     if plain.is_empty() || !plain.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
-        return Err(AccessError::Endpoint("the account's password is empty or contains characters that need quoting".into()));
+        return Err(AccessError::Endpoint(
+            "the account's password is empty or contains characters that need quoting".into(),
+        ));
     }
     Ok(format!("IDENTIFIED WITH caching_sha2_password BY '{plain}'"))
 }

@@ -245,7 +245,8 @@ impl Store {
         if !keyed && !repeatable {
             return Err(CommitError::NotDone(StoreError::Invalid(
                 "a batch with counts or events needs report keys or a flush, so that it is applied \
-                 only once".to_owned(),
+                 only once"
+                    .to_owned(),
             )));
         }
         let prepared =

@@ -326,7 +326,8 @@ impl Store {
             let Applied { done, touched } = match command.apply(c, now).await {
                 // The first attempt was committed, but the primary changed before it could confirm that.
                 Err(Stop::Error(_)) if audit::is_there(c, by).await? => {
-                    let text = "the first attempt already applied this change; check the current state".to_owned();
+                    let text =
+                        "the first attempt already applied this change; check the current state".to_owned();
                     return Err(StoreError::Taken(text).into());
                 }
                 applied => applied?,
@@ -352,7 +353,9 @@ impl Store {
         match (ended, seen) {
             (Err(Stop::Known), Some(applied)) => Ok(applied),
             (Err(stop), _) => Err(stop.into()),
-            (Ok(()), _) => Err(CommitError::NotDone(StoreError::Invalid("the dry run produced no result".to_owned()))),
+            (Ok(()), _) => {
+                Err(CommitError::NotDone(StoreError::Invalid("the dry run produced no result".to_owned())))
+            }
         }
     }
 }

@@ -246,12 +246,20 @@ mod tests {
         let first = Progress::default().go_on(&chosen, NOW);
         let cut = first.pass.as_ref().unwrap().cut;
         assert!(cut % 3600 == 0 && (NOW - 30 * DAY - 3600..=NOW - 30 * DAY).contains(&cut));
-        assert_eq!(first.clone().go_on(&chosen, NOW + 9999), first, "an interrupted pass must keep its cutoff");
+        assert_eq!(
+            first.clone().go_on(&chosen, NOW + 9999),
+            first,
+            "an interrupted pass must keep its cutoff"
+        );
         let ended = Progress { done: cut, pass: None };
         assert_eq!(ended.clone().go_on(&chosen, NOW + DAY - 3600), ended);
         assert_eq!(ended.clone().go_on(&chosen, NOW + DAY).pass.unwrap().cut, cut + DAY);
         let later = Compaction { days: 60, ..chosen };
-        assert_eq!(ended.clone().go_on(&later, NOW + DAY), ended, "a longer delay must not reset the progress");
+        assert_eq!(
+            ended.clone().go_on(&later, NOW + DAY),
+            ended,
+            "a longer delay must not reset the progress"
+        );
     }
 
     #[test]

@@ -394,7 +394,10 @@ async fn add_modules_to(
         for module in modules.iter().filter(is_missing) {
             new.push(Module { agent: *id, position: *position, ..module.clone() });
             *position = position.checked_add(1).ok_or_else(|| {
-                StoreError::Invalid(format!("agent {} has reached the lifetime limit of 65,535 modules; no more can be added", agent.name))
+                StoreError::Invalid(format!(
+                    "agent {} has reached the lifetime limit of 65,535 modules; no more can be added",
+                    agent.name
+                ))
             })?;
         }
     }

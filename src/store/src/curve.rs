@@ -57,7 +57,9 @@ pub(crate) async fn drop_needless(
     let json = serde_json::to_string(&list).unwrap_or_default();
     for table in ["tagent_data", "tagent_data_string"] {
         match sqlx::query(AssertSqlSafe(needless(table))).bind(&json).execute(&mut *c).await {
-            Err(error) if number(&error) == Some(DENIED) => tracing::debug!(%error, "redundant samples were not deleted"),
+            Err(error) if number(&error) == Some(DENIED) => {
+                tracing::debug!(%error, "redundant samples were not deleted")
+            }
             other => {
                 other?;
             }
@@ -82,19 +84,20 @@ impl Store {
         }
         let mut conn = self.acquire().await?;
         for chunk in modules.chunks(MODULES) {
-            let rows: Vec<(u32, i64, u16, Value)> = run!(conn, "reading samples adjacent to late samples", |c| {
-                let mut query = sqlx::query(AssertSqlSafe(around(table, most)));
-                for (module, since) in fill(chunk, MODULES) {
-                    query = query.bind(module.0).bind(*since).bind(module.0).bind(*since);
-                }
-                let value = |row: &sqlx::mysql::MySqlRow| {
-                    let mut r = crate::columns::Reader::new(row);
-                    let (id, at, n) = (r.take()?, r.take()?, r.take()?);
-                    let value = if text { Value::Text(r.take()?) } else { Value::Number(r.take()?) };
-                    Ok::<_, sqlx::Error>((id, at, n, value))
-                };
-                Ok(query.fetch_all(&mut *c).await?.iter().map(value).collect::<Result<Vec<_>, _>>()?)
-            })?;
+            let rows: Vec<(u32, i64, u16, Value)> =
+                run!(conn, "reading samples adjacent to late samples", |c| {
+                    let mut query = sqlx::query(AssertSqlSafe(around(table, most)));
+                    for (module, since) in fill(chunk, MODULES) {
+                        query = query.bind(module.0).bind(*since).bind(module.0).bind(*since);
+                    }
+                    let value = |row: &sqlx::mysql::MySqlRow| {
+                        let mut r = crate::columns::Reader::new(row);
+                        let (id, at, n) = (r.take()?, r.take()?, r.take()?);
+                        let value = if text { Value::Text(r.take()?) } else { Value::Number(r.take()?) };
+                        Ok::<_, sqlx::Error>((id, at, n, value))
+                    };
+                    Ok(query.fetch_all(&mut *c).await?.iter().map(value).collect::<Result<Vec<_>, _>>()?)
+                })?;
             for (id, at, n, value) in rows {
                 if let Some((rows, _)) = found.get_mut(&ModuleId(id)) {
                     rows.push(((at, n), value));

@@ -49,8 +49,7 @@ where
 {
     let query = || binds.iter().fold(sqlx::query_as::<_, T>(sql), |query, bind| query.bind(*bind)).bind(most);
     let mut conn = store.acquire().await?;
-    let mut rows =
-        run!(conn, "reading a module's events", |c| Ok(query().fetch_all(&mut *c).await?))?;
+    let mut rows = run!(conn, "reading a module's events", |c| Ok(query().fetch_all(&mut *c).await?))?;
     drop(conn);
     let seam = store.seam_of_events().await?;
     let oldest = rows.iter().map(|row| place(row).0).min();

@@ -51,7 +51,10 @@ fn told(history: &History, error: &StoreError) -> StoreError {
                 .to_owned()
         }
         _ => {
-            format!("cannot be reached ({}); check that it is running and that the network connection works", reason(error))
+            format!(
+                "cannot be reached ({}); check that it is running and that the network connection works",
+                reason(error)
+            )
         }
     };
     StoreError::History(match history.is_here() {

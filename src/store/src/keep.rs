@@ -66,9 +66,9 @@ impl Command for SetKeepDays {
     fn check(&self) -> Result<(), StoreError> {
         let KeepDays { samples, texts, events } = self.0;
         match [samples, texts, events].into_iter().find(|days| *days > LONGEST) {
-            Some(days) => {
-                Err(StoreError::Invalid(format!("{days} days exceeds the maximum of {LONGEST}; use 0 to keep data forever")))
-            }
+            Some(days) => Err(StoreError::Invalid(format!(
+                "{days} days exceeds the maximum of {LONGEST}; use 0 to keep data forever"
+            ))),
             None => Ok(()),
         }
     }

@@ -185,7 +185,10 @@ mod tests {
                 list.iter().map(|(n, _, sql)| (*n, hex(digest(&SHA256, sql.as_bytes()).as_ref()))).collect();
             let released: Vec<(i64, String)> =
                 released.iter().map(|(n, sum)| (*n, (*sum).to_owned())).collect();
-            assert_eq!(now, released, "released migrations must not change; add a new file to migrations/{folder} instead");
+            assert_eq!(
+                now, released,
+                "released migrations must not change; add a new file to migrations/{folder} instead"
+            );
         }
     }
 }

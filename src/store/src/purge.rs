@@ -169,9 +169,9 @@ impl Store {
         // List the partitions under the fence, like any write, because dropping one cannot be undone.
         let months = fenced!(self, w, "listing partitions", |c| Ok(months::list(c).await?))?;
         let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
-        purged.months = run!(conn, "maintaining partitions", |c| months::keep(c, &months, now, expired.as_ref())
-            .await)
-        .map_err(CommitError::NotDone)?;
+        purged.months =
+            run!(conn, "maintaining partitions", |c| months::keep(c, &months, now, expired.as_ref()).await)
+                .map_err(CommitError::NotDone)?;
         Ok(purged)
     }
 

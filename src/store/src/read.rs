@@ -265,7 +265,10 @@ impl Store {
         })?;
         if rows.len() > 1 {
             let names: Vec<&str> = rows.iter().map(|row| row.agent.name.as_str()).collect();
-            let text = format!("several agents have the alias {key:?}; use one of these names: {}", names.join(", "));
+            let text = format!(
+                "several agents have the alias {key:?}; use one of these names: {}",
+                names.join(", ")
+            );
             return Err(StoreError::Invalid(text));
         }
         Ok(rows.into_iter().next())

@@ -140,7 +140,11 @@ mod tests {
         // The first sample is from the middle of the current month.
         assert_eq!(samples(65 * DAY_S).growth(now).unwrap().rows, 1500.0);
         assert_eq!(samples(72 * DAY_S).saved(now), Some(0.0), "more rows than expected means no savings");
-        assert_eq!(samples(0).growth(61 * DAY_S).unwrap().rows, 45_000.0 / 31.0, "the first days of a month must include the previous month");
+        assert_eq!(
+            samples(0).growth(61 * DAY_S).unwrap().rows,
+            45_000.0 / 31.0,
+            "the first days of a month must include the previous month"
+        );
         assert_eq!(samples(now - 3600).growth(now), None);
         assert_eq!(SampleSizes::default().growth(now), None);
         assert_eq!(begins(&samples(0).months), Some(-DAY_S));
@@ -153,7 +157,11 @@ mod tests {
         let free = |gib: i64| u64::try_from(gib * GIB).unwrap();
         assert_eq!(samples.days_left(now, free(1), 0), Some(GIB / 50_000));
         assert_eq!(samples.days_left(now, free(1), 90), None);
-        assert_eq!(samples.days_left(now, 500_000, 90), Some(10), "the disk fills before the first month is dropped");
+        assert_eq!(
+            samples.days_left(now, 500_000, 90),
+            Some(10),
+            "the disk fills before the first month is dropped"
+        );
         assert_eq!(SampleSizes::default().days_left(now, 0, 0), None);
     }
 }

@@ -197,7 +197,8 @@ fn start(settings: &[&str]) -> Result<Server, String> {
         move |e: std::io::Error| format!("{what}: {e} (is mariadb-server-core installed?)")
     };
     // Use a short name, because socket paths are limited to 107 bytes.
-    let dir = tempfile::Builder::new().prefix("elpis-db").tempdir().map_err(what("temporary directory"))?.keep();
+    let dir =
+        tempfile::Builder::new().prefix("elpis-db").tempdir().map_err(what("temporary directory"))?.keep();
     let root = std::fs::metadata(&dir).map_err(what("temporary directory"))?.uid() == 0;
     let data = dir.join("data");
     let socket = dir.join("s");
@@ -322,5 +323,7 @@ impl Store {
 
 fn not_made(made: Option<Result<Made, StoreError>>) -> CommitError {
     let error = made.and_then(Result::err);
-    CommitError::NotDone(error.unwrap_or_else(|| StoreError::Invalid("the result has an unexpected type".to_owned())))
+    CommitError::NotDone(
+        error.unwrap_or_else(|| StoreError::Invalid("the result has an unexpected type".to_owned())),
+    )
 }

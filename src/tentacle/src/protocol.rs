@@ -310,7 +310,9 @@ impl Session {
             },
             Command::Quit => self.close(Closed::Quit),
             // Do not log the argument: the digest is equivalent to the password.
-            Command::Pass => self.close(Closed::Unknown("received PASS, but no password is configured".to_owned())),
+            Command::Pass => {
+                self.close(Closed::Unknown("received PASS, but no password is configured".to_owned()))
+            }
             Command::ZSend | Command::ZRecv | Command::Ls | Command::Mv | Command::Unknown => {
                 let text: String = String::from_utf8_lossy(line).chars().take(80).collect();
                 self.close(Closed::Unknown(text.escape_debug().to_string()));

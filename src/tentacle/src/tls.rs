@@ -53,7 +53,9 @@ impl NodeKey {
         let members =
             Verifier::by_key(move |pin| match cluster.map().nodes.values().any(|node| node.spki == pin) {
                 true => Ok(()),
-                false => Err(Error::General("the peer's key does not belong to any node of this cluster".into())),
+                false => {
+                    Err(Error::General("the peer's key does not belong to any node of this cluster".into()))
+                }
             });
         let config = ServerConfig::builder_with_provider(crypto())
             .with_protocol_versions(&[&rustls::version::TLS13])?

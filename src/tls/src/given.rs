@@ -138,10 +138,9 @@ pub fn parse(pem: &[u8]) -> Result<Pair, String> {
         return Err(format!("the certificate and key can be at most {LONGEST} bytes"));
     }
     if count(pem, b"ENCRYPTED") > 0 {
-        return Err(
-            "the private key is encrypted; remove its password first: openssl pkey -in KEY -out \
-             PLAIN_KEY".to_owned()
-        );
+        return Err("the private key is encrypted; remove its password first: openssl pkey -in KEY -out \
+             PLAIN_KEY"
+            .to_owned());
     }
     let chain: Vec<CertificateDer<'static>> =
         CertificateDer::pem_slice_iter(pem)
@@ -170,7 +169,9 @@ pub fn parse(pem: &[u8]) -> Result<Pair, String> {
         Err(keys) if keys.is_empty() => {
             return Err("no private key found: the line -----BEGIN PRIVATE KEY----- is missing".to_owned());
         }
-        Err(keys) => return Err(format!("found {} keys: include only the key of the first certificate", keys.len())),
+        Err(keys) => {
+            return Err(format!("found {} keys: include only the key of the first certificate", keys.len()));
+        }
     };
     let provider = default_provider();
     match CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider) {
@@ -184,9 +185,7 @@ pub fn parse(pem: &[u8]) -> Result<Pair, String> {
                 .skip(1)
                 .any(|one| CertifiedKey::from_der(vec![one.clone()], key.clone_key(), &provider).is_ok());
             Err(match other {
-                true => {
-                    "the server certificate must come first, followed by its issuers"
-                }
+                true => "the server certificate must come first, followed by its issuers",
                 false => "the private key does not match the certificate",
             }
             .to_owned())
@@ -265,7 +264,8 @@ mod tests {
             assert_eq!((facts.begins, facts.ends), (1_577_836_800, 2_208_988_800));
             assert!(!facts.self_signed);
             assert_eq!(facts.ends_soon(NOW), None);
-            for (before, says) in [(20 * DAY_S + 5, "expires in 20 days"), (60, "in 0 days"), (-1, "has expired")]
+            for (before, says) in
+                [(20 * DAY_S + 5, "expires in 20 days"), (60, "in 0 days"), (-1, "has expired")]
             {
                 assert!(facts.ends_soon(facts.ends - before).unwrap().contains(says), "{before}");
             }

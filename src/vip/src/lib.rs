@@ -40,8 +40,10 @@ pub enum AddressError {
     #[error(transparent)]
     Link(#[from] LinkError),
     /// The netlink or ARP socket cannot be opened.
-    #[error("cannot open {0}: {1}; the VIP manager (address-keeper) needs the capabilities CAP_NET_ADMIN and \
-     CAP_NET_RAW")]
+    #[error(
+        "cannot open {0}: {1}; the VIP manager (address-keeper) needs the capabilities CAP_NET_ADMIN and \
+     CAP_NET_RAW"
+    )]
     Open(&'static str, std::io::Error),
 }
 
@@ -96,8 +98,7 @@ pub async fn run(socket: &Path, stop: CancellationToken) -> Result<(), AddressEr
     carry_out(acts, &mut keeper, &kernel, &wire, &link).await;
     match superseded {
         true => {
-            Err(LinkError::Superseded("another process registered as this node's VIP manager".into())
-                .into())
+            Err(LinkError::Superseded("another process registered as this node's VIP manager".into()).into())
         }
         false => Ok(()),
     }

@@ -102,6 +102,9 @@ impl Run {
 
 impl std::fmt::Debug for Run {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RunContext").field("writer", &self.writer).field("now", &self.now).finish_non_exhaustive()
+        f.debug_struct("RunContext")
+            .field("writer", &self.writer)
+            .field("now", &self.now)
+            .finish_non_exhaustive()
     }
 }

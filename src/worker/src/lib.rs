@@ -75,7 +75,8 @@ pub async fn run(socket: &Path, jobs: Vec<Arc<dyn Job>>, stop: CancellationToken
             |name: &str| wanted.get(jobs.iter().find(|job| job.name() == name)?.assignment()).copied();
         held.retain(|name, one| one.goes_on(epoch_of(name)));
         let unknown = wanted.keys().find(|name| jobs.iter().all(|job| job.name() != **name));
-        let text = |name: &&str| format!("this version of Elpis does not support the job {name}; update this node");
+        let text =
+            |name: &&str| format!("this version of Elpis does not support the job {name}; update this node");
         trouble.set("jobs", unknown.map(text));
         for job in &jobs {
             if let (Some(epoch), false) = (wanted.get(job.assignment()), held.contains_key(job.name())) {

@@ -47,6 +47,9 @@ pub(crate) async fn run(program: &Path, mib: u64, folder: Option<PathBuf>) -> Re
         "restored into a new cluster and verified against the backup in {:.0} s",
         begin.elapsed().as_secs_f64()
     );
-    ensure!(p95 <= 2.0 * was, "write latency more than doubled during the backup: p95 {p95:.1} ms, baseline {was:.1} ms");
+    ensure!(
+        p95 <= 2.0 * was,
+        "write latency more than doubled during the backup: p95 {p95:.1} ms, baseline {was:.1} ms"
+    );
     Ok(())
 }

@@ -54,7 +54,10 @@ impl World {
         let env = dev.env()?;
         let servers = (1..=3)
             .map(|node| {
-                Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("`elpis dev env` reports no Tentacle address")?.parse()?)
+                Ok(env
+                    .get(&format!("ELPIS_TENTACLE_{node}"))
+                    .context("`elpis dev env` reports no Tentacle address")?
+                    .parse()?)
             })
             .collect::<Result<_>>()?;
         Ok(World { dev, servers, relay, web })

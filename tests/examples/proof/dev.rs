@@ -153,7 +153,11 @@ impl Dev {
             }
             sleep(LOOK).await;
         }
-        bail!("timed out after {} s waiting until {what}; last status: {last}; logs: {}", limit.as_secs(), self.dir().display())
+        bail!(
+            "timed out after {} s waiting until {what}; last status: {last}; logs: {}",
+            limit.as_secs(),
+            self.dir().display()
+        )
     }
 
     /// Adds checks through the API of node n1.

@@ -56,10 +56,18 @@ pub(crate) async fn run(dev: &Dev, checks: &Checks, drains: u32, report: &mut Re
     let (missed, twice) = (&said["missed"], &said["recorded_twice"]);
     let p99 = percentile(&moved, 99.0);
     report.row(
-        format!("{drains} planned drains, per moved check: delay from the due time to the new owner's first \
-         stored result"),
+        format!(
+            "{drains} planned drains, per moved check: delay from the due time to the new owner's first \
+         stored result"
+        ),
         "p99 0.5 s",
-        format!("{} (baseline p99 {:.2} s); drain time {}; {} s in total", spread(&moved), percentile(&calm, 99.0), spread(&took), begun.elapsed().as_secs()),
+        format!(
+            "{} (baseline p99 {:.2} s); drain time {}; {} s in total",
+            spread(&moved),
+            percentile(&calm, 99.0),
+            spread(&took),
+            begun.elapsed().as_secs()
+        ),
         p99 <= 0.5 && !moved.is_empty(),
     );
     report.row(

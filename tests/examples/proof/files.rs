@@ -69,8 +69,11 @@ pub(crate) async fn run(
         accepted += u64::from(sent.accepted);
     }
     report.row(
-        format!("{} reports to all nodes, one node permanently lost at a random time, {rounds} rounds: \
-         accepted reports lost", load.files()),
+        format!(
+            "{} reports to all nodes, one node permanently lost at a random time, {rounds} rounds: \
+         accepted reports lost",
+            load.files()
+        ),
         "0",
         format!("{lost} of {accepted} ({again} retries on another node)"),
         lost == 0,
@@ -91,7 +94,12 @@ async fn round(program: &Path, load: Load, gone: Option<(u64, u32)>) -> Result<(
     let pool = dev.database().await?;
     let env = dev.env()?;
     let servers: Vec<SocketAddr> = (1..=3)
-        .map(|node| Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("`elpis dev env` reports no Tentacle address")?.parse()?))
+        .map(|node| {
+            Ok(env
+                .get(&format!("ELPIS_TENTACLE_{node}"))
+                .context("`elpis dev env` reports no Tentacle address")?
+                .parse()?)
+        })
         .collect::<Result<_>>()?;
     let progress = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&progress);
@@ -104,10 +112,16 @@ async fn round(program: &Path, load: Load, gone: Option<(u64, u32)>) -> Result<(
         dev.run(&["dev", "kill", &name])?;
         let folder = dev.dir().join(&name);
         // The loss is permanent, so the node's spool on disk is lost as well.
-        std::fs::remove_dir_all(folder.join("spool")).context("cannot remove the spool of the killed node")?;
+        std::fs::remove_dir_all(folder.join("spool"))
+            .context("cannot remove the spool of the killed node")?;
     }
     let sent = sending.await??;
-    ensure!(sent.accepted == load.files(), "only {} of {} reports were accepted", sent.accepted, load.files());
+    ensure!(
+        sent.accepted == load.files(),
+        "only {} of {} reports were accepted",
+        sent.accepted,
+        load.files()
+    );
     let missing = worked_off(&pool, load.files()).await?;
     let rows = dump(&pool).await?;
     pool.close().await;

@@ -36,8 +36,12 @@ impl Checks {
     /// Adds TCP checks, each on its own agent, and waits until each one has a result.
     pub(crate) async fn add(dev: &Dev, count: u32, extra: u32) -> Result<Checks> {
         let env = dev.env()?;
-        let sink =
-            env.get("ELPIS_SINK").and_then(|sink| sink.rsplit_once(':')).context("`elpis dev env` reports no sink address")?.1.to_owned();
+        let sink = env
+            .get("ELPIS_SINK")
+            .and_then(|sink| sink.rsplit_once(':'))
+            .context("`elpis dev env` reports no sink address")?
+            .1
+            .to_owned();
         let check = |net: u32, number: u32, interval: u32| {
             json!({
                 "check": format!("tcp 127.{net}.{}.{}:{sink}", number / 250, 1 + number % 250),
@@ -55,7 +59,12 @@ impl Checks {
             WHERE id_module = 2";
         let intervals: BTreeMap<u32, i64> =
             sqlx::query_as(INTERVALS).fetch_all(&pool).await?.into_iter().collect();
-        ensure!(intervals.len() == checks.len(), "only {} of {} checks were added", intervals.len(), checks.len());
+        ensure!(
+            intervals.len() == checks.len(),
+            "only {} of {} checks were added",
+            intervals.len(),
+            checks.len()
+        );
         let begin = Instant::now();
         while tail.last()?.len() < checks.len() {
             ensure!(
@@ -182,7 +191,8 @@ async fn victim(dev: &Dev, how: How, number: u32) -> Result<(String, bool)> {
     let status = dev.status("").await?;
     let master = status["master"].as_str().context("the cluster has no master")?.to_owned();
     if how == How::Primary {
-        let primary = status["database"]["primary"].as_str().context("the database has no primary")?.to_owned();
+        let primary =
+            status["database"]["primary"].as_str().context("the database has no primary")?.to_owned();
         let leads = primary == master;
         return Ok((primary, leads));
     }
@@ -191,7 +201,8 @@ async fn victim(dev: &Dev, how: How, number: u32) -> Result<(String, bool)> {
     }
     let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
     let others = nodes.iter().filter(|node| node["name"] != master.as_str() && node["state"] == "up");
-    let busiest = others.max_by_key(|node| node["shards"].as_u64()).context("no node other than the master is up")?;
+    let busiest =
+        others.max_by_key(|node| node["shards"].as_u64()).context("no node other than the master is up")?;
     Ok((busiest["name"].as_str().unwrap_or_default().to_owned(), false))
 }
 

@@ -107,7 +107,10 @@ async fn disturbed(program: &Path, kills: u32, report: &mut Report) -> Result<()
     world.dev.run(&[&["history", "set", "--here", "--days", "30"], &SLOW[..]].concat())?;
     let begin = Instant::now();
     let copies = |status: &Value| status["history"]["mode"] == "sync";
-    world.dev.until("the history database has a replica", "", begin, Duration::from_secs(120), copies).await?;
+    world
+        .dev
+        .until("the history database has a replica", "", begin, Duration::from_secs(120), copies)
+        .await?;
     let mut last = (0, 0);
     for (step, kills) in [(Step::Copied, 0..kills / 2), (Step::Deleted, kills / 2..kills)] {
         world.begin(step).await?;
@@ -120,7 +123,10 @@ async fn disturbed(program: &Path, kills: u32, report: &mut Report) -> Result<()
             let what = world.strike(number).await?;
             // Start the job now, because it would otherwise resume only after a minute.
             world.dev.run(&["job", "run", "history"])?;
-            println!("{number:4} {what}, {last:?} copied and deleted, {:.0} s", begin.elapsed().as_secs_f32());
+            println!(
+                "{number:4} {what}, {last:?} copied and deleted, {:.0} s",
+                begin.elapsed().as_secs_f32()
+            );
         }
         world.ends(step, before.0, Instant::now(), Duration::from_secs(600)).await?;
         world.dev.run(&[&["history", "set"], &SLOW[..]].concat())?;
@@ -140,7 +146,11 @@ impl World {
         let dev = Dev::up(program, nodes, true)?;
         // Disable retention and downsampling, so that the samples stay unchanged until they are archived.
         dev.run(&["database", "keep", "--samples", "0", "--compact-after", "0"])?;
-        let server = dev.env()?.get("ELPIS_TENTACLE_1").context("`elpis dev env` reports no Tentacle address")?.parse()?;
+        let server = dev
+            .env()?
+            .get("ELPIS_TENTACLE_1")
+            .context("`elpis dev env` reports no Tentacle address")?
+            .parse()?;
         let module = |number| {
             format!("<module><name>m{number:03}</name><type>generic_data</type><data>1</data></module>")
         };
@@ -203,7 +213,8 @@ impl World {
         let status = self.dev.status("").await?;
         let primary = status["history"]["primary"].as_str().context("the history database has no primary")?;
         let socket = self.dev.dir().join(primary).join("database/history/gate/s");
-        let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?.context("the current user has no name")?;
+        let user =
+            nix::unistd::User::from_uid(nix::unistd::geteuid())?.context("the current user has no name")?;
         let options = MySqlConnectOptions::new().socket(socket).username(&user.name);
         let mut server = options.connect().await?;
         Ok(sqlx::query_as(AssertSqlSafe(self.sums("history.tagent_data"))).fetch_one(&mut server).await?)
@@ -233,7 +244,11 @@ impl World {
                 }
                 self.begin(step).await?;
             }
-            ensure!(since.elapsed() < limit, "the pass {step:?} did not finish within {} s; status: {said}", limit.as_secs());
+            ensure!(
+                since.elapsed() < limit,
+                "the pass {step:?} did not finish within {} s; status: {said}",
+                limit.as_secs()
+            );
             sleep(LOOK).await;
         }
     }

@@ -150,5 +150,9 @@ fn send(server: SocketAddr, name: &str, content: &[u8]) -> std::io::Result<()> {
 fn expect_ok(answers: &mut impl BufRead) -> std::io::Result<()> {
     let mut line = String::new();
     answers.read_line(&mut line)?;
-    if line == "SEND OK\n" { Ok(()) } else { Err(std::io::Error::other(format!("unexpected response {line:?}"))) }
+    if line == "SEND OK\n" {
+        Ok(())
+    } else {
+        Err(std::io::Error::other(format!("unexpected response {line:?}")))
+    }
 }

@@ -11,7 +11,10 @@ use tokio::time::sleep;
 const HEALED: Duration = Duration::from_secs(60);
 
 fn named(value: &Value) -> Result<&str> {
-    value.as_str().filter(|name| !name.is_empty()).context("the cluster status does not name a node for this role")
+    value
+        .as_str()
+        .filter(|name| !name.is_empty())
+        .context("the cluster status does not name a node for this role")
 }
 
 fn is_well(status: &Value) -> bool {
@@ -43,7 +46,8 @@ pub(crate) async fn server(dev: &Dev, name: &Value, role: &str) -> Result<String
     let folder = format!("/{name}/");
     let of_node = |(line, _): &&(String, i32)| line.contains(&format!(" {role} ")) && line.contains(&folder);
     let processes = dev.processes()?;
-    let (_, killed) = processes.iter().find(of_node).with_context(|| format!("no {role} process found on {name}"))?;
+    let (_, killed) =
+        processes.iter().find(of_node).with_context(|| format!("no {role} process found on {name}"))?;
     kill(Pid::from_raw(*killed), Signal::SIGKILL)?;
     let begin = Instant::now();
     while !dev.processes()?.iter().any(|one| of_node(&one) && one.1 != *killed) {

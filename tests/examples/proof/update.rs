@@ -27,7 +27,12 @@ pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report
     let checks = Checks::add(&dev, checks, 0).await?;
     let env = dev.env()?;
     let servers: Vec<SocketAddr> = (1..=3)
-        .map(|node| Ok(env.get(&format!("ELPIS_TENTACLE_{node}")).context("`elpis dev env` reports no Tentacle address")?.parse()?))
+        .map(|node| {
+            Ok(env
+                .get(&format!("ELPIS_TENTACLE_{node}"))
+                .context("`elpis dev env` reports no Tentacle address")?
+                .parse()?)
+        })
         .collect::<Result<_>>()?;
     let enough = Arc::new(AtomicBool::new(false));
     let sending = tokio::task::spawn_blocking({

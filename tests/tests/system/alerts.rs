@@ -81,7 +81,11 @@ fn a_problem_is_mailed_once_acknowledged_and_its_end_is_mailed_too() {
     judges_know(&dev, 2);
     send(&dev, "db-2", "disk /", "95");
     dev.until("the module is critical", SOON, &PROBLEMS, |problems| problems[0]["status"] == "critical");
-    assert_eq!(dev.json(&PROBLEMS)[0]["told"], serde_json::json!([]), "one sample must not trigger a notification");
+    assert_eq!(
+        dev.json(&PROBLEMS)[0]["told"],
+        serde_json::json!([]),
+        "one sample must not trigger a notification"
+    );
     dev.until("both channels are notified", SOON, &PROBLEMS, |problems| {
         send(&dev, "db-2", "disk /", "96");
         let told = problems[0]["told"].as_array();
@@ -151,10 +155,15 @@ fn a_problem_is_mailed_once_acknowledged_and_its_end_is_mailed_too() {
     dev.wait("the grouped notification is sent", SOON, || relay.kept().len() == 6);
     let told = relay.kept().pop().unwrap();
     assert!(head(&told, "Subject").starts_with("200 critical: port "), "{told}");
-    dev.until("all 200 notifications are marked as sent", SOON, &["alert", "messages", "--limit", "300"], |messages| {
-        let of_switch = |one: &&Value| one["agent"] == "switch-1" && one["state"] == "sent";
-        messages.as_array().is_some_and(|all| all.iter().filter(of_switch).count() == 200)
-    });
+    dev.until(
+        "all 200 notifications are marked as sent",
+        SOON,
+        &["alert", "messages", "--limit", "300"],
+        |messages| {
+            let of_switch = |one: &&Value| one["agent"] == "switch-1" && one["state"] == "sent";
+            messages.as_array().is_some_and(|all| all.iter().filter(of_switch).count() == 200)
+        },
+    );
     assert_eq!(relay.kept().len(), 6);
 }
 

@@ -112,7 +112,9 @@ fn no_arrow_turns() {
     for path in manifests {
         let manifest: toml::Table = std::fs::read_to_string(&path).unwrap().parse().unwrap();
         let name = manifest["package"]["name"].as_str().unwrap().to_owned();
-        let may = allowed.get(name.as_str()).unwrap_or_else(|| panic!("{name} has no entry in ALLOWED_DEPENDENCIES"));
+        let may = allowed
+            .get(name.as_str())
+            .unwrap_or_else(|| panic!("{name} has no entry in ALLOWED_DEPENDENCIES"));
         let uses = manifest.get("dependencies").and_then(|d| d.as_table()).cloned().unwrap_or_default();
         for dependency in uses.keys() {
             if dependency.starts_with("elpis") {

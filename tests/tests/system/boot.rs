@@ -108,7 +108,9 @@ fn a_factory_reset_leaves_no_journal() {
     assert_eq!(said("Linux version "), 1);
     guest.press("f", "> _");
     guest.press("north\r", "starts anew");
-    guest.until("the journal after the reset reaches the log server", BOOT, || said("formed a cluster of one") == 2);
+    guest.until("the journal after the reset reaches the log server", BOOT, || {
+        said("formed a cluster of one") == 2
+    });
     assert_eq!(said("Linux version "), 1, "the journal from before the reset still exists");
 }
 
@@ -131,7 +133,8 @@ fn log_in(guest: &Guest, api: &Api<'_>, logs: &LogServer) {
     guest.press("echo $((6 * 7)) $(id -u) $(hostname)\r", "42 0 north");
     guest.press("exit\r", "Working, can lose 0 nodes");
     assert!(api.get("/api/v1/emergency-login")["made"].is_null(), "the code must be single-use");
-    guest.until("the shell input reaches the log server", SOON, || logs.records().contains("echo $((6 * 7))"));
+    guest
+        .until("the shell input reaches the log server", SOON, || logs.records().contains("echo $((6 * 7))"));
 }
 
 /// Checks SSH access as root with the configured key, and that it ends when the key is revoked.
@@ -255,7 +258,11 @@ fn a_machine_is_installed_on_a_disk_and_keeps_all_when_the_power_is_cut() {
     said(&guest, "UEFI, from the disk, after a power cut", took);
     guest.until("the journal of this boot reaches the log server", SOON, || starts() > before);
     assert!(!guest.screen().contains("Problem"), "{}", guest.screen());
-    assert!(!guest.screen().contains("admin, password "), "the initial password is still shown after it was changed: {}", guest.screen());
+    assert!(
+        !guest.screen().contains("admin, password "),
+        "the initial password is still shown after it was changed: {}",
+        guest.screen()
+    );
     let api = Api::sign_in(&guest, CHOSEN);
     guest.until("checks resume", SOON * 2, || api.ran("loopback") > newest);
     guest.until("the report accepted before the power cut is stored", SOON * 2, || api.has("load", "0.5"));
@@ -285,28 +292,33 @@ fn the_power_is_cut_again_and_again() {
         if cut % 3 == 1 {
             let guest = Guest::from_disk(firmware, &disk);
             std::thread::sleep(Duration::from_secs(u64::from(15 + cut * 7 % 30)));
-            println!(
-                "cut {cut}, during boot: {}",
-                guest.screen().lines().nth(2).unwrap_or_default().trim()
-            );
+            println!("cut {cut}, during boot: {}", guest.screen().lines().nth(2).unwrap_or_default().trim());
             continue;
         }
         let guest = Guest::from_disk(firmware, &disk);
         let took = guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
         let api = Api::sign_in(&guest, CHOSEN);
-        guest.until("the reports accepted before the cut are stored", SOON, || api.has_counted("load", accepted));
+        guest.until("the reports accepted before the cut are stored", SOON, || {
+            api.has_counted("load", accepted)
+        });
         let begin = Instant::now();
         let until = Duration::from_secs(u64::from(3 + cut * 5 % 17));
         while begin.elapsed() < until {
             send(&guest, &format!("{}", accepted + 1));
             accepted += 1;
         }
-        println!("cut {cut}: {} reports accepted; {:.0} s from power-on until working", accepted, took.as_secs_f64());
+        println!(
+            "cut {cut}: {} reports accepted; {:.0} s from power-on until working",
+            accepted,
+            took.as_secs_f64()
+        );
     }
     let guest = Guest::from_disk(Firmware::Bios, &disk);
     guest.until_screen("Working, can lose 0 nodes: add two more", BOOT);
     let api = Api::sign_in(&guest, CHOSEN);
-    guest.until("the reports accepted before the last cut are stored", SOON, || api.has_counted("load", accepted));
+    guest.until("the reports accepted before the last cut are stored", SOON, || {
+        api.has_counted("load", accepted)
+    });
     assert!(accepted > 0, "no report was accepted, so the test proves nothing");
 }
 

@@ -96,7 +96,11 @@ async fn a_person_watches_a_real_node_die() {
     driver.until("n1 owns shards again", SOON, &shards("n1"), |n| n.as_u64() > Some(0)).await;
     driver.screenshot("7-back").await;
     assert_eq!(driver.run(STILL).await, true, "the page was reloaded");
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (Content Security Policy?)");
+    assert_eq!(
+        driver.complaints().await,
+        Vec::<String>::new(),
+        "the browser logged errors (Content Security Policy?)"
+    );
 
     let status = dev.json(&["cluster", "status"]);
     assert!(all_owned(&status) && node(&status, "n1")["state"] == "up", "{status}");

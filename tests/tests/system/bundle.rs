@@ -214,7 +214,10 @@ async fn a_bundle_tells_all_but_secrets() {
         "n2/console.key",
         "n1 data-server",
     ] {
-        assert!(secrets.0.keys().any(|key| key.contains(what)), "{what} is not among the secrets searched for");
+        assert!(
+            secrets.0.keys().any(|key| key.contains(what)),
+            "{what} is not among the secrets searched for"
+        );
     }
     let leaks: Vec<_> = found
         .iter()

@@ -46,7 +46,11 @@ async fn survive(faults: &[Fault]) {
         match faults::run(&world, fault).await {
             Ok(seen) => {
                 let written = seen.written_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"));
-                println!("{:<14} writes resumed {written:>9}, healthy {:>6} ms", fault.name(), seen.healed_ms);
+                println!(
+                    "{:<14} writes resumed {written:>9}, healthy {:>6} ms",
+                    fault.name(),
+                    seen.healed_ms
+                );
                 if seen.written_ms.is_some_and(|ms| ms > WRITTEN_MS) {
                     wrong.push(format!("{fault:?}: writes resumed after {written}"));
                 }
@@ -104,12 +108,22 @@ async fn one_two_and_three_nodes() {
     world.run(&["dev", "kill", "n2"]).unwrap();
     let again = world.written_again(begin, Duration::from_secs(25)).await.unwrap();
     println!("replica of a two-node cluster killed: writes resumed after {again:?}");
-    world.until("the primary continues alone", HEALED, |status| status["database"]["mode"] == "single").await.unwrap();
+    world
+        .until("the primary continues alone", HEALED, |status| status["database"]["mode"] == "single")
+        .await
+        .unwrap();
     let epoch = world.status().await.unwrap()["database"]["epoch"].clone();
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert_eq!(world.status().await.unwrap()["database"]["epoch"], epoch, "a single healthy node must not fail over");
+    assert_eq!(
+        world.status().await.unwrap()["database"]["epoch"],
+        epoch,
+        "a single healthy node must not fail over"
+    );
     world.run(&["dev", "start", "n2"]).unwrap();
-    world.until("the replica is replicating again", HEALED, |status| status["database"]["mode"] == "sync").await.unwrap();
+    world
+        .until("the replica is replicating again", HEALED, |status| status["database"]["mode"] == "sync")
+        .await
+        .unwrap();
 
     world.run(&["dev", "up", "--detach", "--nodes", "3"]).unwrap();
     let status = world.until("one primary and two replicas", HEALED, well).await.unwrap();
@@ -138,7 +152,10 @@ async fn five_nodes_lose_two() {
     let begin = Instant::now();
     let again = world.written_again(begin, Duration::from_secs(25)).await.unwrap();
     println!("primary's node of five killed: writes resumed after {again:?}");
-    world.until("healthy with four servers", HEALED, |status| well(status) && copies(status) == 4).await.unwrap();
+    world
+        .until("healthy with four servers", HEALED, |status| well(status) && copies(status) == 4)
+        .await
+        .unwrap();
     let second = world.primary().await.unwrap();
     assert_ne!(second, first);
     world.run(&["dev", "kill", &second]).unwrap();
@@ -148,7 +165,10 @@ async fn five_nodes_lose_two() {
     for node in [&first, &second] {
         world.run(&["dev", "start", node]).unwrap();
     }
-    world.until("five database servers again", HEALED * 2, |status| well(status) && copies(status) == 5).await.unwrap();
+    world
+        .until("five database servers again", HEALED * 2, |status| well(status) && copies(status) == 5)
+        .await
+        .unwrap();
     world.judge().await.unwrap();
 }
 

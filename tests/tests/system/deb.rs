@@ -67,7 +67,10 @@ fn a_debian_machine_becomes_a_node() {
                 .env("ELPIS_VERSION", "0.1.0"),
         );
     }
-    assert!(std::fs::read(&package).unwrap() == std::fs::read(&again).unwrap(), "the package must be reproducible");
+    assert!(
+        std::fs::read(&package).unwrap() == std::fs::read(&again).unwrap(),
+        "the package must be reproducible"
+    );
 
     let debian = Debian(tempfile::tempdir().unwrap());
     well(Command::new("tar").arg("-C").arg(debian.0.path()).arg("-xf").arg(&base));

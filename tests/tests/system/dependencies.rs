@@ -125,5 +125,8 @@ fn big_libraries_come_once() {
     }
     let twice: Vec<_> =
         ONCE.iter().filter(|name| versions.get(**name).is_some_and(|v| v.len() > 1)).collect();
-    assert!(twice.is_empty(), "{twice:?} occur in several versions; align their dependents on one (cargo tree -d)");
+    assert!(
+        twice.is_empty(),
+        "{twice:?} occur in several versions; align their dependents on one (cargo tree -d)"
+    );
 }

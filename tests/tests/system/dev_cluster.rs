@@ -38,13 +38,18 @@ fn a_node_does_without_a_copy(dev: &Dev) {
     let status = dev.json(&["cluster", "status"]);
     let led = status["database"]["primary"].as_str().unwrap().to_owned();
     dev.run(&["cluster", "roles", &led, "no-database"]);
-    dev.until("another node is the primary and the old server has stopped", limit, &["cluster", "status"], |status| {
-        let folder = format!("/{led}/");
-        let server = |line: &String| line.contains("mariadbd") && line.contains(&folder);
-        status["database"]["primary"] != led.as_str()
-            && copy(status, &led) == "none"
-            && !processes_of(dev.dir()).iter().any(server)
-    });
+    dev.until(
+        "another node is the primary and the old server has stopped",
+        limit,
+        &["cluster", "status"],
+        |status| {
+            let folder = format!("/{led}/");
+            let server = |line: &String| line.contains("mariadbd") && line.contains(&folder);
+            status["database"]["primary"] != led.as_str()
+                && copy(status, &led) == "none"
+                && !processes_of(dev.dir()).iter().any(server)
+        },
+    );
     let other = ["n1", "n2", "n3"].into_iter().find(|name| *name != led).unwrap();
     let (done, said) = dev.command(&["cluster", "roles", other, "no-database"]);
     assert!(!done && said.contains("fewer than two other nodes"), "{said}");

@@ -223,7 +223,10 @@ fn each_server_has_a_user_and_files_of_its_own() {
         }
         if command == "node" {
             assert_eq!(user(&text), Some("elpis"));
-            assert!(text.contains(" --own-users "), "the node daemon must accept services only for their own roles");
+            assert!(
+                text.contains(" --own-users "),
+                "the node daemon must accept services only for their own roles"
+            );
             assert!(users.insert("elpis".to_owned()));
             continue;
         }

@@ -44,14 +44,18 @@ fn a_log_level_changes_while_all_runs_and_goes_back_by_itself() {
     dev.wait("the log level has changed", SOON, || log("n2", "tentacle-server").contains(CHANGED));
     send(1, "one.1.data");
     send(2, "two.1.data");
-    dev.wait("debug messages are logged", SOON, || log("n2", "tentacle-server").contains("DEBUG elpis_tentacle"));
+    dev.wait("debug messages are logged", SOON, || {
+        log("n2", "tentacle-server").contains("DEBUG elpis_tentacle")
+    });
     assert_eq!(count(&log("n1", "tentacle-server"), "DEBUG"), 0, "n1 must not be affected");
     assert_eq!(count(&log("n2", "data-server"), CHANGED), 0, "other services must not be affected");
 
     // A restarted process gets the changed level too.
     let pid = dev.json(&["dev", "status"])["nodes"][1]["processes"]["tentacle-server"]["pid"].to_string();
     assert!(std::process::Command::new("kill").args(["-9", &pid]).status().unwrap().success());
-    dev.wait("the new process has the changed level", SOON, || count(&log("n2", "tentacle-server"), CHANGED) == 2);
+    dev.wait("the new process has the changed level", SOON, || {
+        count(&log("n2", "tentacle-server"), CHANGED) == 2
+    });
     dev.run(&["node", "log-level", "n2", "default"]);
     dev.wait("the log level is reset", SOON, || log("n2", "tentacle-server").contains(BACK));
 

@@ -91,7 +91,9 @@ fn a_released_folder_opens_whole_and_answers_have_their_fields() {
     let purge = |jobs: &Value| jobs.as_array()?.iter().find(|job| job["name"] == "purge").cloned();
     dev.until("the worker has the purge job", SOON, &jobs, |jobs| purge(jobs).is_some());
     dev.run(&["job", "run", "purge"]);
-    dev.until("the purge job has run", SOON, &jobs, |jobs| purge(jobs).is_some_and(|job| job["state"] == "done"));
+    dev.until("the purge job has run", SOON, &jobs, |jobs| {
+        purge(jobs).is_some_and(|job| job["state"] == "done")
+    });
     let (done, said) = dev.command(&["job", "run", "cleaning"]);
     assert!(!done && said.contains("there is no job cleaning; jobs are "), "{said}");
     old_samples_move(&dev);
@@ -123,7 +125,11 @@ fn old_samples_move(dev: &Dev) {
     // soon.
     let begin = Instant::now();
     while answer(dev, &path) != before {
-        assert!(begin.elapsed() < SOON, "the API returns different samples than before: {}", answer(dev, &path));
+        assert!(
+            begin.elapsed() < SOON,
+            "the API returns different samples than before: {}",
+            answer(dev, &path)
+        );
         std::thread::sleep(Duration::from_millis(200));
     }
 }

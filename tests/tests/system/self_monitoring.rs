@@ -120,7 +120,9 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
         &dev.env("ELPIS_TENTACLE_1"),
         &forged.display().to_string(),
     ]);
-    dev.until("the forged report is rejected", SOON, &["event", "list"], |events| events.to_string().contains("is reserved"));
+    dev.until("the forged report is rejected", SOON, &["event", "list"], |events| {
+        events.to_string().contains("is reserved")
+    });
     let lag = module(&dev.json(&MODULES), "Node n1: check lag").unwrap()["id"].to_string();
     assert!(!dev.run(&["config", "export"]).contains(AGENT));
     dev.run(&["module", "set", "Node n1: check lag", "--agent", AGENT, "--critical", "777.."]);

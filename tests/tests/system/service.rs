@@ -22,8 +22,11 @@ fn systemd_hears_how_a_service_gets_on() {
     let library = b"libsystemd.so";
     if !std::fs::read(&program).unwrap().windows(library.len()).any(|part| part == library) {
         // Not println, because the output of a passing test is not shown.
-        return writeln!(std::io::stderr(), "skipped: the program was built without --features elpis/systemd")
-            .unwrap();
+        return writeln!(
+            std::io::stderr(),
+            "skipped: the program was built without --features elpis/systemd"
+        )
+        .unwrap();
     }
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("notify");

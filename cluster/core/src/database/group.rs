@@ -306,7 +306,11 @@ mod tests {
             group.apply(&Entry::Grow { epoch: 1, node }).unwrap();
         }
         assert!(group.heirs().is_empty(), "the primary does not wait for acknowledgements yet");
-        assert_eq!(group.apply(&Entry::Sync { epoch: 1 }), Err(Refused::NotFit), "the primary does not wait for acknowledgements yet");
+        assert_eq!(
+            group.apply(&Entry::Sync { epoch: 1 }),
+            Err(Refused::NotFit),
+            "the primary does not wait for acknowledgements yet"
+        );
         group.apply(&Entry::Waits { epoch: 1 }).unwrap();
         assert!(group.heirs().is_empty(), "no commit has been acknowledged yet");
         group.apply(&Entry::Sync { epoch: 1 }).unwrap();
@@ -375,7 +379,11 @@ mod tests {
         // The operator picks another node before the point of no return.
         group.apply(&adopt(2, 3, &[2, 4])).unwrap();
         let promoted = |primary| Entry::Promoted { epoch: 2, primary, base_seq: 7 };
-        assert_eq!(group.clone().apply(&promoted(4)), Err(Refused::NotFit), "the choice of node 4 was superseded");
+        assert_eq!(
+            group.clone().apply(&promoted(4)),
+            Err(Refused::NotFit),
+            "the choice of node 4 was superseded"
+        );
         let mut back = group.clone();
         back.apply(&promoted(2)).unwrap();
         assert_eq!((back.primary, back.adopting), (2, None), "the old primary returned in time");

@@ -187,14 +187,29 @@ mod tests {
             ("no member is known", vec![], 0, None),
             ("all members are caught up", vec![note(5_000, 0), note(5_000, 0)], 0, Some("binlog.19")),
             ("the slowest member decides", vec![note(1_950, 0), note(1_234, 0)], 0, Some("binlog.12")),
-            ("a log that starts at the member's position is enough", vec![note(1_300, 0)], 0, Some("binlog.13")),
+            (
+                "a log that starts at the member's position is enough",
+                vec![note(1_300, 0)],
+                0,
+                Some("binlog.13"),
+            ),
             ("logs are kept indefinitely for an online member", vec![note(1_950, 0), note(5, 0)], 1, None),
             ("member offline for two days", vec![note(1_950, 0), note(1_234, 2 * DAY)], 0, Some("binlog.12")),
-            ("member offline for three days", vec![note(1_950, 0), note(1_234, 3 * DAY)], 0, Some("binlog.19")),
+            (
+                "member offline for three days",
+                vec![note(1_950, 0), note(1_234, 3 * DAY)],
+                0,
+                Some("binlog.19"),
+            ),
             ("offline member needs 11 GiB", vec![note(1_950, 0), note(950, 1)], 0, Some("binlog.19")),
             ("20 % of a small disk", vec![note(1_950, 0), note(1_234, 1)], 30 << 30, Some("binlog.19")),
             ("logs are kept for a new member", vec![note(1_950, 0), never(0)], 0, None),
-            ("logs are not kept indefinitely for a new member", vec![note(1_950, 0), never(3 * DAY)], 0, Some("binlog.19")),
+            (
+                "logs are not kept indefinitely for a new member",
+                vec![note(1_950, 0), never(3 * DAY)],
+                0,
+                Some("binlog.19"),
+            ),
         ];
         for (what, notes, disk, keep) in table {
             let notes = Notes((2..).zip(notes).collect());
@@ -219,8 +234,18 @@ mod tests {
                 0,
                 Some("binlog.19"),
             ),
-            ("member within the limit", vec![note(Some(1_950), 0), note(Some(1_540), 0)], 0, Some("binlog.15")),
-            ("member beyond the limit", vec![note(Some(1_950), 0), note(Some(1_440), 0)], 0, Some("binlog.19")),
+            (
+                "member within the limit",
+                vec![note(Some(1_950), 0), note(Some(1_540), 0)],
+                0,
+                Some("binlog.15"),
+            ),
+            (
+                "member beyond the limit",
+                vec![note(Some(1_950), 0), note(Some(1_440), 0)],
+                0,
+                Some("binlog.19"),
+            ),
             ("small disk", vec![note(Some(1_950), 0), note(Some(1_540), 0)], 8 << 10, Some("binlog.19")),
             ("new member", vec![note(Some(1_950), 0), note(None, 0)], 0, Some("binlog.19")),
         ];

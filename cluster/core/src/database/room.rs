@@ -93,8 +93,11 @@ impl Disk {
     #[must_use]
     pub fn words(&self, node: &str) -> String {
         let (free, total) = (size(self.free), size(self.total));
-        let primary =
-            if self.what == "database" { "; the primary database moves to a node with more space" } else { "" };
+        let primary = if self.what == "database" {
+            "; the primary database moves to a node with more space"
+        } else {
+            ""
+        };
         let (is, then) = match self.room {
             Room::Enough => {
                 return format!("the {} disk on {node} has enough space: {free} of {total} free", self.what);

@@ -70,7 +70,9 @@ impl Unfit {
                  --without",
                 name(node)
             ),
-            Unfit::NotNeeded => "a new primary can be chosen without data loss; wait for the failover to finish".to_owned(),
+            Unfit::NotNeeded => {
+                "a new primary can be chosen without data loss; wait for the failover to finish".to_owned()
+            }
             Unfit::NoCopy(node) => {
                 format!("the database server on {} is not running, or its copy is unusable", name(node))
             }
@@ -80,7 +82,10 @@ impl Unfit {
                 name(node)
             ),
             Unfit::More(node, seq) => {
-                format!("{} has received more transactions (up to {seq}); adopt that node instead", name(node))
+                format!(
+                    "{} has received more transactions (up to {seq}); adopt that node instead",
+                    name(node)
+                )
             }
         }
     }

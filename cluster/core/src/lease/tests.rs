@@ -48,7 +48,10 @@ fn a_node_is_granted_only_in_its_session_and_when_it_has_caught_up() {
     assert!(granter.renew(3, &asks(1), Standing { up_index: 10, ..up(1) }, &view, 10_000).is_err());
     assert!(granter.renew(3, &asks(1), Standing { live: false, ..up(1) }, &view, 10_000).is_err());
     granter.ending(3, 1);
-    assert!(granter.renew(3, &asks(1), up(1), &view, 10_000).is_err(), "the end of the session has been proposed");
+    assert!(
+        granter.renew(3, &asks(1), up(1), &view, 10_000).is_err(),
+        "the end of the session has been proposed"
+    );
     assert!(granter.renew(3, &asks(2), up(2), &view, 10_000).is_ok());
 }
 
@@ -92,7 +95,10 @@ fn leading_replaces_what_was_granted() {
     assert!(holder.granted(10_000, &grant, &follower));
     assert_eq!(holder.lease(&follower, Some(1)).until_boot_ms, 11_450);
     assert_eq!(holder.lease(&follower, Some(2)), Held::default(), "the session has ended");
-    assert!(!holder.granted(10_100, &Grant { term: 2, ..grant.clone() }, &follower), "the grant is from an older term");
+    assert!(
+        !holder.granted(10_100, &Grant { term: 2, ..grant.clone() }, &follower),
+        "the grant is from an older term"
+    );
     let leader = leading(4, 10_200, 10_210);
     assert_eq!(holder.lease(&leader, Some(1)).until_boot_ms, 10_210 + 550);
     assert!(!holder.granted(10_300, &Grant { term: 4, ..grant }, &leader));

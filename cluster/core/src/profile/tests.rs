@@ -30,7 +30,11 @@ fn slower_waits_for_every_member_and_all_of_raft() {
     };
     let ready = all(&[2, 3, 4], Metro, 2);
     assert_eq!(next(&all(&[2, 3], Metro, 2), &[2, 3, 4]), None, "one member is offline");
-    assert_eq!(next(&all(&[2, 3, 4], Lan, 2), &[2, 3, 4]), None, "the members saved the profile but still run with the old one");
+    assert_eq!(
+        next(&all(&[2, 3, 4], Lan, 2), &[2, 3, 4]),
+        None,
+        "the members saved the profile but still run with the old one"
+    );
     assert_eq!(next(&all(&[2, 3, 4], Metro, 1), &[2, 3, 4]), None, "the reports are for another step");
     assert_eq!(next(&ready, &[2, 3, 4, 9]), None, "a removed node is still a voter");
     let claim = next(&ready, &[2, 3, 4]).unwrap();
@@ -63,7 +67,11 @@ fn quicker_claims_less_at_once_and_waits_for_the_longest_lease() {
 #[test]
 fn a_cluster_of_before_claims_the_least_until_all_have_shown_what_they_run_with() {
     let mut agreed = Agreed::default();
-    assert_eq!((agreed.claims(Lan), agreed.claims(Metro)), (Lan, Metro), "each node uses the profile it was started with");
+    assert_eq!(
+        (agreed.claims(Lan), agreed.claims(Metro)),
+        (Lan, Metro),
+        "each node uses the profile it was started with"
+    );
     assert!(agreed.apply(&Change::Wanted(Metro), &set(&[2])));
     assert_eq!((agreed.claim, agreed.patience), (Lan, Metro));
     assert!(!agreed.apply(&Change::Formed(Safe), &set(&[])), "the cluster already exists");

@@ -204,9 +204,7 @@ pub enum Refused {
     AlreadyInitialised(String),
     #[error("node {0} is not a member; list the members with `elpis cluster status`")]
     UnknownNode(NodeId),
-    #[error(
-        "node {0} was removed; empty its data directory to let it join again under a new ID"
-    )]
+    #[error("node {0} was removed; empty its data directory to let it join again under a new ID")]
     Removed(NodeId),
     #[error("the name {0} belongs to another node; choose another name or remove that node first")]
     NameTaken(String),

@@ -232,7 +232,10 @@ mod tests {
         assert!(state.apply(304, &made).is_err(), "entries are rejected while the database is disabled");
         assert_eq!(state.history_begins_on(&[4].into()), Some(3));
         state.apply(305, &begin(3)).unwrap();
-        assert!(state.history.as_ref().unwrap().group.epoch > 2, "no server can mistake the new group for the previous one");
+        assert!(
+            state.history.as_ref().unwrap().group.epoch > 2,
+            "no server can mistake the new group for the previous one"
+        );
         // No candidate can replace the lost primary, so a new group is needed.
         let over = Command::LeaseOver { node: 3, session: 1, at_ms: 0, reason: String::new() };
         state.apply(306, &over).unwrap();

@@ -169,7 +169,11 @@ mod tests {
         assert!(after.jobs["purge"].epoch > before.jobs["purge"].epoch + 1000);
         let epoch = |state: &ClusterState| state.database.as_ref().unwrap().epoch;
         assert!(epoch(&after) > epoch(&before), "services switch to their new passwords");
-        assert_eq!(after.accounts, [(2, 1), (4, 1)].into(), "the other nodes' accounts get dropped, and this node's are recreated");
+        assert_eq!(
+            after.accounts,
+            [(2, 1), (4, 1)].into(),
+            "the other nodes' accounts get dropped, and this node's are recreated"
+        );
         assert_eq!(after.audit.last().unwrap().what, "recover");
         // The usual entries declare the node live and assign it all the work.
         let mut state = after.clone();

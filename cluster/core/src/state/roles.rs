@@ -255,7 +255,11 @@ mod tests {
         assert_eq!(state.apply(204, &bare(3, true)), Err(Refused::FewCopies(3)));
         assert_eq!(state.apply(205, &bare(4, false)), Ok(Applied::Done));
         state.group.as_mut().unwrap().members.insert(2, Member::default());
-        assert_eq!(state.apply(206, &bare(3, true)), Err(Refused::FewCopies(3)), "one copy is not verified yet");
+        assert_eq!(
+            state.apply(206, &bare(3, true)),
+            Err(Refused::FewCopies(3)),
+            "one copy is not verified yet"
+        );
     }
 
     #[test]

@@ -271,7 +271,10 @@ impl Planner {
                 if !well {
                     in_time(
                         DRAIN_MS,
-                        &format!("cannot restart because the cluster cannot tolerate a node failure ({})", sight.reason),
+                        &format!(
+                            "cannot restart because the cluster cannot tolerate a node failure ({})",
+                            sight.reason
+                        ),
                     )?;
                     return Ok(None);
                 }
@@ -299,7 +302,9 @@ impl Planner {
                 let back = node.live() && runs_new;
                 let why = match back {
                     false => Some(format!("is not online with {version}")),
-                    true if !well => Some(format!("is running, but the cluster is unhealthy ({})", sight.reason)),
+                    true if !well => {
+                        Some(format!("is running, but the cluster is unhealthy ({})", sight.reason))
+                    }
                     true if !copied(sight.state, id) => {
                         Some("is running, but its copy of the database has not recovered".to_owned())
                     }
@@ -309,7 +314,9 @@ impl Planner {
                     self.well_since = None;
                     let since = *self.unwell_since.get_or_insert(at_ms);
                     return match at_ms - since > SETTLE_MS {
-                        true => Err(format!("timed out after {} minutes: {name} {why}", SETTLE_MS / MINUTE_MS)),
+                        true => {
+                            Err(format!("timed out after {} minutes: {name} {why}", SETTLE_MS / MINUTE_MS))
+                        }
                         false => Ok(None),
                     };
                 }
@@ -348,9 +355,10 @@ impl Planner {
         }
         // The timeout runs from the start of the rollout, or from the end of the previous node's update.
         match missing {
-            Some(name) if sight.now_ms - rollout.moved_ms() > TAKE_MS => {
-                Err(format!("timed out after {} minutes: {name} has not fetched the image", TAKE_MS / MINUTE_MS))
-            }
+            Some(name) if sight.now_ms - rollout.moved_ms() > TAKE_MS => Err(format!(
+                "timed out after {} minutes: {name} has not fetched the image",
+                TAKE_MS / MINUTE_MS
+            )),
             missing => Ok(missing.is_none()),
         }
     }

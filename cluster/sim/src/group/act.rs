@@ -75,7 +75,9 @@ impl Sim {
                 self.servers.start(node, role, replica_id(node));
             }
             Action::Kill => self.servers.kill(node),
-            Action::Install => self.violation(&format!("node {} unexpectedly initializes a new database", id(node))),
+            Action::Install => {
+                self.violation(&format!("node {} unexpectedly initializes a new database", id(node)))
+            }
             Action::StopIo if planted::on("stop-slave-before-promotion") => {
                 self.servers.stop_slave(node);
                 self.servers.start_sql(node);
@@ -115,7 +117,10 @@ impl Sim {
             }
             Action::Open { epoch } => {
                 if self.nodes[node].memory.fenced != Some(epoch) {
-                    self.violation(&format!("node {} opened epoch {epoch} before its fence was committed", id(node)));
+                    self.violation(&format!(
+                        "node {} opened epoch {epoch} before its fence was committed",
+                        id(node)
+                    ));
                 }
                 if !self.servers.set_read_only(node, false) {
                     return;

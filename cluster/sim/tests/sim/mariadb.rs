@@ -30,11 +30,7 @@ fn the_twin_answers_as_the_servers_do() {
                     script(&mut twin);
                     real.fresh();
                     script(&mut real);
-                    assert_eq!(
-                        twin.seen(),
-                        real.seen(),
-                        "{name}: model on the left, MariaDB on the right"
-                    );
+                    assert_eq!(twin.seen(), real.seen(), "{name}: model on the left, MariaDB on the right");
                     println!("{name}: {}", real.seen().join("; "));
                 }
             });

@@ -41,7 +41,11 @@ fn a_new_process_supersedes_and_the_old_one_is_sent_away() {
     let mut table = registry(&folder, &[ROLE]);
     let (old, new) = (Sleeper::new(), Sleeper::new());
     assert_eq!(table.hello(&hello(ROLE, None), old.process(), 0), Ok(1));
-    assert_eq!(table.hello(&hello(ROLE, None), old.process(), 50), Ok(1), "a repeated registration keeps its incarnation");
+    assert_eq!(
+        table.hello(&hello(ROLE, None), old.process(), 50),
+        Ok(1),
+        "a repeated registration keeps its incarnation"
+    );
     assert_eq!(table.hello(&hello(ROLE, None), new.process(), 100), Ok(2));
     assert!(matches!(table.beat(ROLE, &beat(1, ""), 200), Err(Unwanted::Superseded(_))));
     assert!(matches!(table.hello(&hello(ROLE, Some(1)), old.process(), 200), Err(Unwanted::Superseded(_))));
@@ -194,7 +198,11 @@ fn a_move_is_acknowledged_when_whoever_judges_the_shard_has() {
     };
     // A source has no shards to release.
     table.released(&release(ROLE, &[(7, 3), (9, 5), (5000, 1)])).unwrap();
-    assert_eq!(table.acknowledged(&[(7, 3), (9, 5)]), vec![], "a release by the network server does not count");
+    assert_eq!(
+        table.acknowledged(&[(7, 3), (9, 5)]),
+        vec![],
+        "a release by the network server does not count"
+    );
     table.released(&release(DATA, &[(7, 3), (9, 4)])).unwrap();
     assert_eq!(table.acknowledged(&[(7, 3), (9, 5)]), vec![(7, 3)]);
     // A release is never revoked, so it survives a restart of the process.

@@ -251,7 +251,9 @@ async fn read<T: DeserializeOwned>(body: Incoming) -> Result<T, No> {
         Ok(Err(error)) => {
             return Err(No(StatusCode::PAYLOAD_TOO_LARGE, format!("cannot read the request body: {error}")));
         }
-        Err(_) => return Err(No(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body".to_owned())),
+        Err(_) => {
+            return Err(No(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body".to_owned()));
+        }
     };
     let bytes: &[u8] = if bytes.is_empty() { b"{}" } else { &bytes };
     serde_json::from_slice(bytes).map_err(|error| No::bad(format!("cannot parse the request body: {error}")))

@@ -69,7 +69,8 @@ impl Standing {
             _ => "this user".to_owned(),
         };
         let short: String = path.chars().take(64).collect();
-        may.then_some(()).ok_or_else(|| No(StatusCode::FORBIDDEN, format!("{who} is not allowed to {method} {short}")))
+        may.then_some(())
+            .ok_or_else(|| No(StatusCode::FORBIDDEN, format!("{who} is not allowed to {method} {short}")))
     }
 
     /// Fails unless the peer may act as this role.

@@ -88,7 +88,11 @@ async fn feed(
             Ok(Ok(())) => told = Some(revision),
             Ok(Err(_)) => return,
             Err(_) => {
-                agent.note(Some(role), "slow", "the service is not reading its watch stream; closing the stream");
+                agent.note(
+                    Some(role),
+                    "slow",
+                    "the service is not reading its watch stream; closing the stream",
+                );
                 return;
             }
         }

@@ -301,7 +301,9 @@ fn no_rollout(agent: &Agent) -> Result<(), String> {
 pub(in crate::agent) async fn part(agent: Arc<Agent>, ask: Vec<u8>) -> Result<Vec<u8>, String> {
     let ask: ImageAsk = serde_json::from_slice(&ask).map_err(|error| error.to_string())?;
     let held = locked(&agent.shelf.inner).held.clone();
-    let held = held.filter(|image| image.sha256 == ask.sha256).ok_or("this node does not have the requested image")?;
+    let held = held
+        .filter(|image| image.sha256 == ask.sha256)
+        .ok_or("this node does not have the requested image")?;
     let path = agent.shelf.folder.join(IMAGE_FILE);
     let read = move || {
         let mut file = File::open(path)?;

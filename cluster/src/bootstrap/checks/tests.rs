@@ -88,7 +88,11 @@ fn a_program_that_could_not_read_the_log_stays_out() {
         leader: true,
     };
     let mut state = state();
-    assert_eq!(reasons(&state, &found), Vec::<String>::new(), "the log has no entry yet that an old version cannot read");
+    assert_eq!(
+        reasons(&state, &found),
+        Vec::<String>::new(),
+        "the log has no entry yet that an old version cannot read"
+    );
     state.roles.step = 1;
     let said = reasons(&state, &found);
     assert!(said.len() == 1 && said[0].contains("too old to support node roles"), "{said:?}");

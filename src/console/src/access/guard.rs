@@ -37,7 +37,8 @@ pub(crate) fn guarded(
 
 async fn pass(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
     let Some(who) = request.extensions().get::<Who>().cloned() else {
-        return Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in").into_response();
+        return Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in")
+            .into_response();
     };
     let caller = Caller { who, operation: gate.operation, needs: gate.needs };
     if caller.who.role.may(gate.needs) {
@@ -47,7 +48,9 @@ async fn pass(State(gate): State<Gate>, mut request: Request, next: Next) -> Res
     let (name, operation) = (caller.name(), gate.operation);
     let way = match caller.who.means {
         "command" => "Run the command as root (sudo), without --read-only".to_owned(),
-        _ => format!("Ask an administrator to run it, or to grant access with `elpis user set {name} --role admin`"),
+        _ => format!(
+            "Ask an administrator to run it, or to grant access with `elpis user set {name} --role admin`"
+        ),
     };
     let text = format!("Permission denied for {operation}: {name} has read-only access. {way}");
     if request.method() != Method::GET {
@@ -65,7 +68,11 @@ async fn record(app: &App, caller: Caller, text: &str) {
     let written = app.db.write(|store, writer| async move { store.refuse(&writer, by, text, now).await });
     match tokio::time::timeout(PATIENCE, written).await {
         Ok(Ok(())) => {}
-        Ok(Err(refused)) => tracing::warn!(why = %refused.text, "cannot write the denied request to the audit log"),
-        Err(_) => tracing::warn!("cannot write the denied request to the audit log: the database did not respond"),
+        Ok(Err(refused)) => {
+            tracing::warn!(why = %refused.text, "cannot write the denied request to the audit log")
+        }
+        Err(_) => {
+            tracing::warn!("cannot write the denied request to the audit log: the database did not respond")
+        }
     }
 }

@@ -43,7 +43,9 @@ fn flaw(new: &str, user: &str) -> Option<String> {
         () if length < SHORTEST => {
             Some(format!("The new password has {length} characters, but at least {SHORTEST} are required."))
         }
-        () if length > LONGEST => Some(format!("The new password must not have more than {LONGEST} characters.")),
+        () if length > LONGEST => {
+            Some(format!("The new password must not have more than {LONGEST} characters."))
+        }
         () if new.trim() != new => Some("The new password must not begin or end with a space.".to_owned()),
         () if new.to_lowercase().contains(&user.to_lowercase()) => {
             Some("The new password must not contain the user name.".to_owned())

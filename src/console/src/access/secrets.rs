@@ -37,7 +37,10 @@ fn read(path: &Path) -> Result<String> {
     std::fs::File::open(path)?.take(LONGEST).read_to_string(&mut text)?;
     let text = text.trim();
     if text.is_empty() {
-        return Err(Error::new(ErrorKind::InvalidData, "the file is empty; delete it so that it is generated again"));
+        return Err(Error::new(
+            ErrorKind::InvalidData,
+            "the file is empty; delete it so that it is generated again",
+        ));
     }
     Ok(text.to_owned())
 }

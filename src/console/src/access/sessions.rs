@@ -44,8 +44,9 @@ impl std::fmt::Debug for Token {
 impl Token {
     pub(crate) fn random() -> Result<Token, Refused> {
         let mut bytes = [0; 32];
-        rand::fill(&mut bytes)
-            .map_err(|_| Refused::internal("the system's random number generator failed; restart this machine"))?;
+        rand::fill(&mut bytes).map_err(|_| {
+            Refused::internal("the system's random number generator failed; restart this machine")
+        })?;
         Ok(Token(bytes))
     }
 

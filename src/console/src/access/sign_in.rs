@@ -142,7 +142,10 @@ async fn admit(app: &App, request: &mut Request, path: &str) -> Result<(), Respo
     let Some(person) = found else {
         let all = request.uri().path_and_query().map_or("/", |all| all.as_str());
         return Err(match api || !safe || path.starts_with("/live/") {
-            true => Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in").into_response(),
+            true => {
+                Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in with POST /sign-in")
+                    .into_response()
+            }
             false => redirect(&format!("/sign-in?next={}", pages::encoded(all))),
         });
     };
@@ -264,7 +267,8 @@ pub(crate) async fn limited<T>(
 
 /// Verifies a password against a hash, after waiting for a hashing permit.
 pub(crate) async fn checked(app: &App, password: &str, known: &str) -> Result<bool, Refused> {
-    let _permit = app.hashing.acquire().await.map_err(|_| Refused::unavailable("the console is shutting down"))?;
+    let _permit =
+        app.hashing.acquire().await.map_err(|_| Refused::unavailable("the console is shutting down"))?;
     let (password, known) = (password.to_owned(), known.to_owned());
     let right =
         tokio::task::spawn_blocking(move || password.len() <= LONGEST && is_right(&password, &known)).await;
@@ -273,7 +277,8 @@ pub(crate) async fn checked(app: &App, password: &str, known: &str) -> Result<bo
 
 /// Hashes a password for storage, after waiting for a hashing permit.
 pub(crate) async fn hashed(app: &App, password: String, origin: Origin) -> Result<Secret, Refused> {
-    let _permit = app.hashing.acquire().await.map_err(|_| Refused::unavailable("the console is shutting down"))?;
+    let _permit =
+        app.hashing.acquire().await.map_err(|_| Refused::unavailable("the console is shutting down"))?;
     let done = tokio::task::spawn_blocking(move || hash(&password, origin)).await.ok().flatten();
     done.map(Secret::new).ok_or_else(|| Refused::internal("cannot hash the password"))
 }
@@ -332,7 +337,9 @@ impl<T: DeserializeOwned> FromRequest<Arc<App>> for Filled<T> {
             csrf: String,
         }
         let person = request.extensions().get::<Person>().cloned();
-        let person = person.ok_or_else(|| Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in first"))?;
+        let person = person.ok_or_else(|| {
+            Refused::new(StatusCode::UNAUTHORIZED, "authentication required; sign in first")
+        })?;
         let odd = |error: String| Refused::bad(format!("invalid form data: {error}; reload the page"));
         let (parts, body) = request.into_parts();
         let bytes = Bytes::from_request(Request::from_parts(parts.clone(), body), app).await;

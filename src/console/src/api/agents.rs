@@ -38,7 +38,9 @@ pub(super) async fn named(store: &Store, key: Option<&str>, now: i64) -> Result<
 /// Looks up an agent by name, `id:ID` or alias. A bare ID also matches, so use this only for reads.
 pub(crate) async fn by_key(store: &Store, key: &str, now: i64) -> Result<AgentRow, Refused> {
     let found = store.agent(key, now).await?;
-    found.ok_or_else(|| Refused::missing(format!("agent {key} not found; `elpis agent list` shows all agents")))
+    found.ok_or_else(|| {
+        Refused::missing(format!("agent {key} not found; `elpis agent list` shows all agents"))
+    })
 }
 
 /// Returns the agent's configurable settings.

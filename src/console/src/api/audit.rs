@@ -32,8 +32,9 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Query(ask)
 }
 
 fn row_id(text: &str) -> Result<u64, Refused> {
-    text.parse()
-        .map_err(|_| Refused::bad(format!("{text:?} is not a valid audit entry ID; `elpis audit list` shows the IDs")))
+    text.parse().map_err(|_| {
+        Refused::bad(format!("{text:?} is not a valid audit entry ID; `elpis audit list` shows the IDs"))
+    })
 }
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> Answer {

@@ -138,7 +138,9 @@ impl Names {
             Some([one]) => Ok(one.clone()),
             Some(several) => {
                 let names = several.join(", ");
-                Err(Refused::bad(format!("several agents have the alias {key:?}; use one of their names: {names}")))
+                Err(Refused::bad(format!(
+                    "several agents have the alias {key:?}; use one of their names: {names}"
+                )))
             }
         }
     }
@@ -182,7 +184,9 @@ pub(crate) async fn add_one(caller: &Caller, app: &App, order: CheckOrder) -> Re
 pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let order: BulkOrder = read(&body)?;
     if order.checks.len() > BULK {
-        return Err(Refused::bad(format!("a request may contain at most {BULK} checks; split them into several requests")));
+        return Err(Refused::bad(format!(
+            "a request may contain at most {BULK} checks; split them into several requests"
+        )));
     }
     let checks = orders(&caller.store(&app)?, order.checks).await?;
     let stand = place(&caller, &app, &checks).await?;

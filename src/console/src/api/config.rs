@@ -235,8 +235,8 @@ fn module(agent: &str, object: Value) -> Result<ConfigModule, Refused> {
     let kind = object.remove("type");
     let is_typed = kind.is_some() || is_check;
     let kind = kind.as_ref().and_then(Value::as_str).unwrap_or("generic_data");
-    let kind = ModuleType::from_name(kind)
-        .ok_or_else(|| odd(format!("module {name}: unknown type {kind:?}")))?;
+    let kind =
+        ModuleType::from_name(kind).ok_or_else(|| odd(format!("module {name}: unknown type {kind:?}")))?;
     let mut base = Module::with_defaults(AgentId(0), &name, kind);
     base.check = is_check.then(Check::default);
     Ok(ConfigModule { base, is_typed, wanted: wanted(&Value::Object(object))? })
@@ -252,7 +252,9 @@ fn agent(object: Map<String, Value>) -> Result<ConfigAgent, Refused> {
                 modules
                     .extend(list.into_iter().map(|one| module(&name, one)).collect::<Result<Vec<_>, _>>()?);
             }
-            Some(other) => return Err(Refused::bad(format!("agent {name}: {part} must be a list, but is {other}"))),
+            Some(other) => {
+                return Err(Refused::bad(format!("agent {name}: {part} must be a list, but is {other}")));
+            }
         }
     }
     Ok(ConfigAgent { wanted: wanted(&Value::Object(object))?, name, modules })
@@ -260,14 +262,17 @@ fn agent(object: Map<String, Value>) -> Result<ConfigAgent, Refused> {
 
 pub(crate) async fn apply(caller: Caller, State(app): State<Arc<App>>, body: Body) -> Answer {
     let body = to_bytes(body, MAX_DOCUMENT_BYTES).await.map_err(|error| {
-        let text = format!("cannot read the document ({error}); the maximum size is {MAX_DOCUMENT_BYTES} bytes, so split \
-         a larger one");
+        let text = format!(
+            "cannot read the document ({error}); the maximum size is {MAX_DOCUMENT_BYTES} bytes, so split \
+         a larger one"
+        );
         Refused::new(StatusCode::PAYLOAD_TOO_LARGE, text)
     })?;
     let document: Document = read(&body)?;
     let version = document.version.as_f64().or_else(|| document.version.as_str()?.trim().parse().ok());
     if version != Some(VERSION as f64) {
-        let text = format!("the document has version {}, but only version {VERSION} is supported", document.version);
+        let text =
+            format!("the document has version {}, but only version {VERSION} is supported", document.version);
         return Err(Refused::bad(text));
     }
     let group = |object| {

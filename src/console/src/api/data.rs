@@ -71,7 +71,8 @@ fn unknown_s(point: &Point, unknown: &[(i64, i64)]) -> i64 {
 /// Returns the warnings that an export must include if the time series is incomplete.
 pub(crate) fn missing(past: &Past) -> impl Iterator<Item = &'static str> {
     let away = past.away.then_some("older values are missing: the history database is unreachable");
-    let cut = past.cut.then_some("too many values: the end of the time range is missing; choose a shorter range");
+    let cut =
+        past.cut.then_some("too many values: the end of the time range is missing; choose a shorter range");
     away.into_iter().chain(cut)
 }
 

@@ -97,8 +97,7 @@ fn csv(rows: &[EventRow], away: bool) -> String {
             .join(",")
     };
     let lines = rows.iter().map(line);
-    let missing =
-        away.then(|| "# older events are missing: the history database is unreachable".to_owned());
+    let missing = away.then(|| "# older events are missing: the history database is unreachable".to_owned());
     std::iter::once("time,severity,type,agent,module,event".to_owned())
         .chain(lines)
         .chain(missing)

@@ -22,8 +22,9 @@ pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>) -> Answer 
 
 pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> Answer {
     let mut wanted = wanted(&read::<Value>(&body)?)?;
-    let name =
-        wanted.remove("name").ok_or_else(|| Refused::bad("a group needs a name, such as {\"name\": \"Web\"}"))?;
+    let name = wanted
+        .remove("name")
+        .ok_or_else(|| Refused::bad("a group needs a name, such as {\"name\": \"Web\"}"))?;
     let order = AddGroup { name, wanted };
     let id = caller.order(&app, &order).await?.done;
     Ok((StatusCode::CREATED, Json(json!({ "id": id.0, "name": order.name.trim() }))).into_response())

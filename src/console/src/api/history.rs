@@ -163,7 +163,9 @@ pub(crate) async fn name(
     }
     let cluster = app.node.get().await?.uuid.clone();
     if cluster.is_empty() {
-        return Err(Refused::unavailable("this node has not received its cluster ID yet; try again in a minute"));
+        return Err(Refused::unavailable(
+            "this node has not received its cluster ID yet; try again in a minute",
+        ));
     }
     if is_new_here {
         begin_here(caller, app, &mut after).await?;
@@ -297,7 +299,10 @@ async fn begin_here(caller: &Caller, app: &App, history: &mut History) -> Result
 
 /// Stops the cluster-managed history database. Its files are kept.
 async fn rest_here(caller: &Caller, app: &App) -> Result<(), Refused> {
-    caller.cluster(app, "/v1/history/rest", &json!({}), "stop the history database on the nodes").await.map(drop)
+    caller
+        .cluster(app, "/v1/history/rest", &json!({}), "stop the history database on the nodes")
+        .await
+        .map(drop)
 }
 
 /// Tests a history database. Without settings in the body, tests the configured one.
@@ -309,7 +314,9 @@ pub(crate) async fn test(caller: Caller, State(app): State<Arc<App>>, body: Byte
         return Err(Refused::bad("specify the database to test, as mysql://USER@HOST:3306/NAME"));
     }
     if history.is_here() && history.user.is_empty() {
-        return Err(Refused::bad("there is nothing to test yet: the nodes create their history database when you enable it"));
+        return Err(Refused::bad(
+            "there is nothing to test yet: the nodes create their history database when you enable it",
+        ));
     }
     let look = look_at_history(&history, PATIENT).await;
     let mut answer = json!(look);

@@ -55,7 +55,9 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): 
 
 pub(crate) async fn by_id(store: &Store, id: ModuleId) -> Result<ModuleRow, Refused> {
     let row = store.module(id).await?;
-    row.ok_or_else(|| Refused::missing(format!("module {id} not found; `elpis module list` shows all modules")))
+    row.ok_or_else(|| {
+        Refused::missing(format!("module {id} not found; `elpis module list` shows all modules"))
+    })
 }
 
 #[derive(Default, Deserialize)]

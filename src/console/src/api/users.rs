@@ -27,12 +27,7 @@ pub(crate) fn fields() -> Vec<Field> {
     let field = |name, typed, required, help| Field { name, help, place: Place::Body, typed, required };
     vec![
         field("name", Typed::Text, true, "User name"),
-        field(
-            "role",
-            ROLES,
-            false,
-            "reader = read-only viewer (default), admin = full access",
-        ),
+        field("role", ROLES, false, "reader = read-only viewer (default), admin = full access"),
         field("full_name", Typed::Text, false, "Display name"),
         field(
             "password",

@@ -7,8 +7,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 /// Warning for a machine that runs from its install media.
-const LIVE: &str =
-    "It is running from its install media and loses all data on restart. Install it first: press i on \
+const LIVE: &str = "It is running from its install media and loses all data on restart. Install it first: press i on \
      its screen";
 
 impl View {

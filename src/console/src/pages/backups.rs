@@ -22,10 +22,8 @@ const PAGE: &str = "/cluster/backups";
 const JOB: &str = "backup";
 
 /// The remote destination types: prefix of their setting keys, URL scheme and section title.
-const ELSEWHERE: [(&str, &str, &str); 2] = [
-    ("s3_", "s3://", "S3-compatible object storage (s3://)"),
-    ("sftp_", "sftp://", "SFTP server (sftp://)"),
-];
+const ELSEWHERE: [(&str, &str, &str); 2] =
+    [("s3_", "s3://", "S3-compatible object storage (s3://)"), ("sftp_", "sftp://", "SFTP server (sftp://)")];
 
 /// Returns whether a general setting concerns backups. Those settings appear only on this page.
 pub(crate) fn is_ours(setting: &Setting<General>) -> bool {
@@ -266,11 +264,10 @@ mod tests {
         assert!(said(&Backups::default(), 0, &job(JobState::Done, 0, 0)).contains("setup required"));
         assert!(said(&ready, 0, &job(JobState::Running, 0, 0)).contains("in progress"));
         assert!(said(&ready, 99_000, &job(JobState::Done, 100_300, 99_999)).contains("in a few seconds"));
+        assert!(said(&ready, 99_000, &job(JobState::Failed, 100_800, 0)).contains("retry<small>at 04:00"));
         assert!(
-            said(&ready, 99_000, &job(JobState::Failed, 100_800, 0)).contains("retry<small>at 04:00")
-        );
-        assert!(
-            said(&ready, 9_000, &job(JobState::Done, 100_800, 0)).contains("at the next job run<small>at 04:00")
+            said(&ready, 9_000, &job(JobState::Done, 100_800, 0))
+                .contains("at the next job run<small>at 04:00")
         );
         // One day after the last backup.
         assert!(said(&ready, 99_000, &job(JobState::Done, 100_300, 0)).contains("Sat 03:30"));

@@ -68,7 +68,8 @@ impl View {
 
 fn facts(shown: &Shown) -> Markup {
     let facts = &shown.facts;
-    let signed = if facts.self_signed { "self-signed (browsers show a warning)" } else { "certificate authority" };
+    let signed =
+        if facts.self_signed { "self-signed (browsers show a warning)" } else { "certificate authority" };
     html! {
         table {
             tbody {

@@ -11,9 +11,15 @@ const KINDS: [(&str, &str); 8] = [
     ("ping 10.0.0.1 packets 5", "down only if all 5 packets are lost (default: 2 packets)"),
     ("tcp mail:25 retries 3", "down only if 4 consecutive connection attempts fail (default: 2 attempts)"),
     ("tcp mail:25", "whether the port accepts connections"),
-    ("tcp web:80 send \"GET / HTTP/1.0^M^M\" expect \"200 OK\"", "whether the response contains the expected text"),
+    (
+        "tcp web:80 send \"GET / HTTP/1.0^M^M\" expect \"200 OK\"",
+        "whether the response contains the expected text",
+    ),
     ("udp 10.0.0.1:53 send x", "whether there is any response"),
-    ("snmp 10.0.0.1 1.3.6.1.2.1.1.3.0 public", "a numeric value; snmp-rate: its increase per second; snmp-text: a text value"),
+    (
+        "snmp 10.0.0.1 1.3.6.1.2.1.1.3.0 public",
+        "a numeric value; snmp-rate: its increase per second; snmp-text: a text value",
+    ),
     ("tcp-number 10.0.0.1:7000 send \"GET temperature^M\"", "the response as a number; tcp-text: as text"),
 ];
 

@@ -114,7 +114,10 @@ fn timing(profile: &Profile) -> String {
     if !profile.settled {
         return match profile.waits.as_str() {
             "" => format!("change in progress; leases follow the {} profile", profile.claim),
-            waits => format!("change in progress; leases follow the {} profile; waiting for {waits}", profile.claim),
+            waits => format!(
+                "change in progress; leases follow the {} profile; waiting for {waits}",
+                profile.claim
+            ),
         };
     }
     match profile.fits.as_str() {
@@ -305,11 +308,16 @@ mod tests {
         let mut status = Status { state: "member".into(), nodes: vec![node], ..Status::default() };
         let said = |status: &Status| body(Ok(status), 0, true).into_string();
         let page = said(&status);
-        for words in ["disabled roles: console", "cannot run checks: network-server is &lt;down&gt;", "</svg>9"] {
+        for words in
+            ["disabled roles: console", "cannot run checks: network-server is &lt;down&gt;", "</svg>9"]
+        {
             assert!(page.contains(words), "{words}: {page}");
         }
         status.nodes[0].roles_off = vec!["network-server".into()];
-        assert!(!said(&status).contains("cannot run checks"), "a disabled network server is not reported as a fault");
+        assert!(
+            !said(&status).contains("cannot run checks"),
+            "a disabled network server is not reported as a fault"
+        );
     }
 
     #[test]

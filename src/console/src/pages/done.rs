@@ -25,7 +25,10 @@ const WORDS: [(&str, &str); 15] = [
     ("job", "The job will start in a few seconds."),
     ("purging", "The purge job is now deleting the data in small batches."),
     ("undone", "The change was undone."),
-    ("undone-but", "The change was undone, except for passwords and SNMP communities, which keep their current values."),
+    (
+        "undone-but",
+        "The change was undone, except for passwords and SNMP communities, which keep their current values.",
+    ),
     ("added", "Added."),
     ("acknowledged", "Acknowledged. Notifications stop until the problem is resolved or gets worse."),
     ("released", "Acknowledgement removed."),

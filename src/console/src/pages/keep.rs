@@ -98,7 +98,9 @@ fn thinned(kept: &Kept) -> Markup {
             "Downsampling is inactive, because numeric data is archived to the history database at \
              full resolution."
         }
-        Some(CompactionOff::DeletedBefore) => "Downsampling is inactive, because numeric data is deleted before it is old enough.",
+        Some(CompactionOff::DeletedBefore) => {
+            "Downsampling is inactive, because numeric data is deleted before it is old enough."
+        }
         Some(CompactionOff::Chosen) => "",
         None if kept.modules > LARGE => {
             return html! { p.muted {

@@ -232,8 +232,10 @@ fn would_have(tried: Tried) -> String {
         n => format!("{n} times"),
     };
     let (critical, warning) = (times(tried.critical), times(tried.warning));
-    format!("In the last 24 hours, these thresholds would have triggered critical {critical} and warning \
-     {warning}.")
+    format!(
+        "In the last 24 hours, these thresholds would have triggered critical {critical} and warning \
+     {warning}."
+    )
 }
 
 /// Renders the reason for a module's state: its value, the threshold, and the node that evaluated it.

@@ -291,8 +291,7 @@ fn acts(view: &View, one: &Problem, first: ModuleId) -> Markup {
 /// Returns the module IDs of the problems selected in a form.
 fn chosen(form: &[(String, String)]) -> Result<Vec<ModuleId>, Refused> {
     let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| id.parse().map(ModuleId));
-    let ids: Vec<ModuleId> =
-        ids.collect::<Result<_, _>>().map_err(|_| Refused::bad("invalid problem ID"))?;
+    let ids: Vec<ModuleId> = ids.collect::<Result<_, _>>().map_err(|_| Refused::bad("invalid problem ID"))?;
     if ids.is_empty() { Err(Refused::bad("Select at least one problem.")) } else { Ok(ids) }
 }
 

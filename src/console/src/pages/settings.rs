@@ -46,8 +46,11 @@ async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<Entry>
     let admins = users.iter().filter(|user| user.is_admin).count();
     let entry = |path, name, now: String| Entry { path, name, now };
     let days = |n: u32| if n == 0 { "forever".to_owned() } else { format!("{n} days") };
-    let mut machine =
-        vec![entry("/cluster/certificate", "Certificate", "the TLS certificate for browsers and agents".to_owned())];
+    let mut machine = vec![entry(
+        "/cluster/certificate",
+        "Certificate",
+        "the TLS certificate for browsers and agents".to_owned(),
+    )];
     if view.may_change() {
         machine.push(entry("/cluster/update", "Update", "rolling update, one node at a time".to_owned()));
         machine.push(entry(
@@ -69,7 +72,11 @@ async fn entries(view: &View, app: &App) -> Result<Vec<(&'static str, Vec<Entry>
             vec![
                 entry("/settings/alerts", "Rules and channels", told),
                 entry("/downtimes", "Downtimes", "suppress notifications during maintenance".to_owned()),
-                entry("/messages", "Notifications", "sent notifications and their delivery status".to_owned()),
+                entry(
+                    "/messages",
+                    "Notifications",
+                    "sent notifications and their delivery status".to_owned(),
+                ),
             ],
         ),
         (

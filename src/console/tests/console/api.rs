@@ -144,7 +144,10 @@ async fn a_question_asked_while_the_database_moves_is_answered_there() {
         );
         let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
         while world.db.rows(&waiting).await.unwrap() == ["0"] {
-            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for a connection in state {state:?}");
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "timed out waiting for a connection in state {state:?}"
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };

@@ -45,7 +45,11 @@ async fn a_person_chooses_a_password_before_anything_else() {
     driver.screenshot("2-changed").await;
     driver.keys("gc").await;
     driver.wait_text("gives out leases").await;
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (check the content security policy)");
+    assert_eq!(
+        driver.complaints().await,
+        Vec::<String>::new(),
+        "the browser logged errors (check the content security policy)"
+    );
     driver.end().await;
 }
 
@@ -130,6 +134,10 @@ async fn a_person_signs_in_and_watches_a_node_go() {
     driver.wait_text("Severity").await;
     driver.keys("gp").await;
     driver.wait_text("Survival").await;
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (check the content security policy)");
+    assert_eq!(
+        driver.complaints().await,
+        Vec::<String>::new(),
+        "the browser logged errors (check the content security policy)"
+    );
     driver.end().await;
 }

@@ -150,7 +150,10 @@ async fn a_history_database_is_named_tested_and_switched_off() {
     let words = "History can't be reached.";
     let page = web.get(&format!("/modules/{id}?span=2592000")).await;
     assert!(page.status == 200 && page.text.contains(words), "{}", page.text);
-    assert!(!web.get(&format!("/modules/{id}?span=86400")).await.text.contains(words), "a one-day graph should not need the history database");
+    assert!(
+        !web.get(&format!("/modules/{id}?span=86400")).await.text.contains(words),
+        "a one-day graph should not need the history database"
+    );
     let (_, data) = call("GET", &format!("/api/v1/modules/{id}/data?from={}", at - 9), &Value::Null).await;
     assert_eq!(data["history_away"], true, "{data}");
     let missing = "older values are missing";

@@ -56,7 +56,10 @@ async fn a_console_that_is_switched_off_closes_its_port_and_opens_it_again() {
     let until = async |open: bool| {
         let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(20);
         while tokio::net::TcpStream::connect(world.listen).await.is_ok() != open {
-            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the port state: expected open = {open}");
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "timed out waiting for the port state: expected open = {open}"
+            );
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     };
@@ -167,7 +170,11 @@ async fn an_operator_gives_a_certificate_and_takes_it_back() {
     assert_eq!((&after["sha256"], &after["given"]), (&json!(print), &json!(true)));
     assert_eq!(after["names"], json!(["elpis.example.org"]));
     assert!(!after.to_string().contains("PRIVATE KEY"), "{after}");
-    assert_eq!(kept().await, json!([]), "the active certificate should not be listed among the other stored ones");
+    assert_eq!(
+        kept().await,
+        json!([]),
+        "the active certificate should not be listed among the other stored ones"
+    );
     let file = world.dir.path().join("certificate/given.pem");
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(&file).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o640);
@@ -206,13 +213,19 @@ async fn a_certificate_of_a_lost_console_can_be_used_again() {
     let node = shown["node"].as_str().unwrap();
     let begin = std::time::Instant::now();
     while in_database(node).await.as_ref() != Some(&pem) {
-        assert!(begin.elapsed().as_secs() < 30, "timed out waiting for the certificate to be stored in the database");
+        assert!(
+            begin.elapsed().as_secs() < 30,
+            "timed out waiting for the certificate to be stored in the database"
+        );
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
     let (status, said) = api("DELETE", "/api/v1/certificate", json!(null)).await;
     assert_eq!(status, 200, "{said}");
     while in_database(node).await.is_some() {
-        assert!(begin.elapsed().as_secs() < 60, "timed out waiting for the key to be removed from the database");
+        assert!(
+            begin.elapsed().as_secs() < 60,
+            "timed out waiting for the key to be removed from the database"
+        );
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
 

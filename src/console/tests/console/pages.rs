@@ -156,7 +156,10 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
     assert_eq!(other.get("/").await.status, 303, "the other session should have ended");
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     while file.exists() {
-        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the initial password file to be removed");
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "timed out waiting for the initial password file to be removed"
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let sign_in = async |web: &mut Web, password: &str| {
@@ -179,7 +182,11 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
     assert_eq!((status, &given["user"]), (200, &json!("admin")), "{text}");
     assert_eq!(other.get("/").await.status, 303, "all sessions should have ended");
     assert_eq!(sign_in(&mut other, given["password"].as_str().unwrap()).await, 303);
-    assert_eq!(other.get("/").await.header("location"), "/account", "a generated password must be changed after a reset as well");
+    assert_eq!(
+        other.get("/").await.header("location"),
+        "/account",
+        "a generated password must be changed after a reset as well"
+    );
     for (path, body, status) in [
         (reset, r#"{"password":"short"}"#, 400),
         ("/api/v1/users/nobody/password", "{}", 404),
@@ -188,7 +195,11 @@ async fn a_password_is_changed_by_its_owner_and_given_anew_by_the_machine() {
         assert_eq!(node::ask(&world.api(), "POST", path, body).await.0, status, "{path} {body}");
     }
     assert_eq!(sign_in(&mut other, "long+enough+for+all").await, 303);
-    assert_eq!(other.get("/").await.status, 200, "a password chosen by an operator should not require a change");
+    assert_eq!(
+        other.get("/").await.status,
+        200,
+        "a password chosen by an operator should not require a change"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -244,7 +255,10 @@ async fn every_page_says_how_it_stands() {
         }
         assert!(!page.text.contains(" style="), "{path} contains an inline style");
     }
-    assert!(!web.get("/agents?q=%25").await.text.contains("db-001"), "search text must not be treated as a pattern");
+    assert!(
+        !web.get("/agents?q=%25").await.text.contains("db-001"),
+        "search text must not be treated as a pattern"
+    );
     for (path, status) in
         [("/agents/nobody", 404), ("/modules/x", 404), ("/modules/77777", 404), ("/nowhere", 404)]
     {

@@ -143,7 +143,10 @@ async fn people_see_the_past_with_all_that_they_choose() {
     }
     assert!(!page.contains("id=\"happened\""));
     for link in ["?span=3600&amp;marks=off&amp;", "graph.svg?span=86400&amp;marks=off&amp;"] {
-        assert!(page.contains(&format!("{link}{}", whole.replace('&', "&amp;"))), "{link} not found in {page}");
+        assert!(
+            page.contains(&format!("{link}{}", whole.replace('&', "&amp;"))),
+            "{link} not found in {page}"
+        );
     }
     // A time range in the format of a browser's date-time input, with an additional module.
     let day = web.get("/modules/20?from=2026-01-01T00%3A00&to=2026-01-02T00%3A00&with=&add=21").await;
@@ -219,15 +222,27 @@ async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
         const at = (kind, x) => svg.dispatchEvent(new PointerEvent(kind, { clientX: r.left + r.width * x, clientY: r.top + 50, pointerId: 1 })); \
         at('pointerdown', .25); at('pointermove', .5); const read = document.querySelector('.read').textContent; at('pointerup', .5); return read";
     let read = driver.run(drag).await;
-    assert!(read.as_str().unwrap().contains('%'), "the readout should show the value under the pointer: {read}");
+    assert!(
+        read.as_str().unwrap().contains('%'),
+        "the readout should show the value under the pointer: {read}"
+    );
     driver
-        .until("the graph zooms to a shorter time range", std::time::Duration::from_secs(9), "return location.search", |search| {
-            search
-                .as_str()
-                .is_some_and(|s| s.contains("p95=on") && s.contains("from=") && !s.contains("span="))
-        })
+        .until(
+            "the graph zooms to a shorter time range",
+            std::time::Duration::from_secs(9),
+            "return location.search",
+            |search| {
+                search
+                    .as_str()
+                    .is_some_and(|s| s.contains("p95=on") && s.contains("from=") && !s.contains("span="))
+            },
+        )
         .await;
     driver.wait_text("Times are UTC").await;
-    assert_eq!(driver.complaints().await, Vec::<String>::new(), "the browser logged errors (check the content security policy)");
+    assert_eq!(
+        driver.complaints().await,
+        Vec::<String>::new(),
+        "the browser logged errors (check the content security policy)"
+    );
     driver.end().await;
 }

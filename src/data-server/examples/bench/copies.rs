@@ -36,7 +36,9 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
     let [copied, alone] = [copied, alone].map(|rates| percentile(&rates, 50.0));
     report.rates.push(("files/s over Tentacle with replication", copied));
     report.row(
-        format!("Tentacle server, {SENDERS} concurrent senders, acknowledged after replication to a second node"),
+        format!(
+            "Tentacle server, {SENDERS} concurrent senders, acknowledged after replication to a second node"
+        ),
         "60 % of the rate without replication",
         format!("{copied:.0} of {alone:.0} per second, {:.0} %", 100.0 * copied / alone),
         copied >= 0.6 * alone,

@@ -32,7 +32,10 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     drop(one);
     let three = Cluster::up(program, 3).await?;
     let primary = three.primary().await?;
-    let other = ["n1", "n2", "n3"].into_iter().find(|node| **node != primary).context("the cluster has no node other than the primary")?;
+    let other = ["n1", "n2", "n3"]
+        .into_iter()
+        .find(|node| **node != primary)
+        .context("the cluster has no node other than the primary")?;
     let [direct, local, remote] = three.measure(files, &[&primary, other]).await?[..] else {
         anyhow::bail!("expected measurements for three routes")
     };
@@ -43,15 +46,21 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
         report.row(what, bar, format!("{rate:.0} of {than:.0} values/s: {cost:.1} % less"), cost <= most);
     };
     row("one node, through its database proxy vs. direct", "5 % less", gate, single, 5.0);
+    row("three nodes, through the primary node's database proxy vs. direct", "5 % less", local, direct, 5.0);
     row(
-        "three nodes, through the primary node's database proxy vs. direct",
-        "5 % less",
-        local,
+        "three nodes, through another node's database proxy (TLS) vs. direct",
+        "10 % less",
+        remote,
         direct,
-        5.0,
+        10.0,
     );
-    row("three nodes, through another node's database proxy (TLS) vs. direct", "10 % less", remote, direct, 10.0);
-    row("three nodes with semi-synchronous replication vs. one node, both direct", "reported", direct, single, 100.0);
+    row(
+        "three nodes with semi-synchronous replication vs. one node, both direct",
+        "reported",
+        direct,
+        single,
+        100.0,
+    );
     Ok(())
 }
 

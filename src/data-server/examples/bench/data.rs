@@ -171,7 +171,10 @@ impl Bench<'_> {
         reached(stored, before + files / 5).await?;
         let (since, from) = (Instant::now(), stored().await);
         let done = before + files;
-        ensure!(rounds <= UNMEASURED || from < done, "{what}: finished too quickly to be measured; increase --files");
+        ensure!(
+            rounds <= UNMEASURED || from < done,
+            "{what}: finished too quickly to be measured; increase --files"
+        );
         let seconds = (reached(stored, done).await? - since).as_secs_f64().max(0.001);
         let rate = (done - from) as f64 * f64::from(MODULES) / seconds;
         println!(

@@ -96,7 +96,9 @@ impl Load {
 
     async fn send(&self, number: u32) -> Result<()> {
         let report = (self.report)(number);
-        timeout(PATIENCE, self.hand_over(report)).await.context("the server did not accept a report within 30 s")?
+        timeout(PATIENCE, self.hand_over(report))
+            .await
+            .context("the server did not accept a report within 30 s")?
     }
 
     async fn hand_over(&self, (name, content): (String, Vec<u8>)) -> Result<()> {

@@ -17,7 +17,8 @@ const BAR_MIB: f64 = 150.0;
 const PEAK_MIB: f64 = 200.0;
 
 pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
-    let what = format!("memory of the Tentacle, data and network servers after running {} modules", EACH * TARGETS);
+    let what =
+        format!("memory of the Tentacle, data and network servers after running {} modules", EACH * TARGETS);
     let result = |(now, peak): (f64, f64)| {
         format!("{now:.0} MiB; data and network server peak at {peak:.0}, counting shared pages twice")
     };

@@ -262,13 +262,7 @@ impl World {
         // Some checks time out when the servers are overloaded.
         let is_behind = results / took < KEEPS_UP * f64::from(self.due());
         let most = if is_behind { self.due() as usize / 100 } else { 0 };
-        ensure!(
-            failed.len() <= most,
-            "{} {} checks failed: {}",
-            failed.len(),
-            self.kind.name,
-            failed[0]
-        );
+        ensure!(failed.len() <= most, "{} {} checks failed: {}", failed.len(), self.kind.name, failed[0]);
         Ok(results / took)
     }
 }

@@ -41,7 +41,12 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
         let per_s = took_ms.len() as f64 / begin.elapsed().as_secs_f64();
         report.rates.push((page, per_s));
         let result = format!("{per_s:.0} per second, p95 {:.0} ms", percentile(&took_ms, 95.0));
-        report.row(format!("page {page}, {READERS} clients sending requests back to back"), "reported", result, true);
+        report.row(
+            format!("page {page}, {READERS} clients sending requests back to back"),
+            "reported",
+            result,
+            true,
+        );
     }
     Ok(())
 }

@@ -74,7 +74,9 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     }
     // Rounds can differ by a third, so use the mean.
     let [alone, moves, thins] = rates.map(|(_, rates)| rates.iter().sum::<f64>() / rates.len() as f64);
-    for (what, rate) in [("old samples are archived to a history database", moves), ("old samples are downsampled", thins)] {
+    for (what, rate) in
+        [("old samples are archived to a history database", moves), ("old samples are downsampled", thins)]
+    {
         report.row(
             format!("data server while {what} and old events are deleted vs. no housekeeping"),
             "80 % of the rate without housekeeping",
@@ -104,7 +106,10 @@ impl Past {
         past.set(&History { enabled: true, step: 20_000, delay_s: 0, ..past.history.clone() }).await?;
         let all = Duration::from_secs(600);
         let moved = past.store.move_history(&Writer::of_job("history", 1), past.now, all).await?;
-        ensure!(moved.is_some_and(|moved| moved.copied > 0 && !moved.more), "not all old samples were copied in advance");
+        ensure!(
+            moved.is_some_and(|moved| moved.copied > 0 && !moved.more),
+            "not all old samples were copied in advance"
+        );
         db.execute(&past.old_samples(0)).await.map_err(|e| anyhow!(e))?;
         Ok(past)
     }

@@ -79,13 +79,15 @@ pub(crate) async fn run(options: &Options, program: &Path, report: &mut Report) 
     let rival = Database::make(&TestDb::durable().await.map_err(|e| anyhow!(e))?).await?;
     if options.wants(Part::Whole) {
         let ours = async || whole::stored(program, Duration::from_secs(turns.seconds)).await;
-        let what =
-            format!("agent values end to end, {MODULES} per connection, {SENDERS} concurrent senders");
+        let what = format!("agent values end to end, {MODULES} per connection, {SENDERS} concurrent senders");
         row(report, &what, 2.0, values(ours, &rival, Sender::AGENTS, turns).await?);
     }
     if options.wants(Part::Data) {
         let ours = async || data::stored(program, options.files).await;
-        let what = format!("values from the spool vs. from senders with {} values per connection", Sender::BULK.values);
+        let what = format!(
+            "values from the spool vs. from senders with {} values per connection",
+            Sender::BULK.values
+        );
         // Zabbix accepts values much faster than it stores them. A shorter run gives it about as many values
         // as the spool contains.
         let turns = Turns { seconds: turns.seconds.div_ceil(4), ..turns };

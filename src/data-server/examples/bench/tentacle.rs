@@ -88,7 +88,11 @@ fn openssl(folder: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
 pub(crate) async fn open(address: SocketAddr) -> Result<()> {
     let begin = Instant::now();
     while TcpStream::connect(address).await.is_err() {
-        ensure!(begin.elapsed() < PATIENCE, "nothing is listening on {address} after {} s", PATIENCE.as_secs());
+        ensure!(
+            begin.elapsed() < PATIENCE,
+            "nothing is listening on {address} after {} s",
+            PATIENCE.as_secs()
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())
@@ -103,7 +107,9 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
     let [files, most, p99_ms] = accepted(program, seconds, Way::Plain).await?;
     report.rates.push(("files/s over Tentacle", files));
     report.row(
-        format!("Tentacle server, {SIZE}-byte files, one connection each, {SENDERS} concurrent senders, durable"),
+        format!(
+            "Tentacle server, {SIZE}-byte files, one connection each, {SENDERS} concurrent senders, durable"
+        ),
         &format!("{BAR:.0} per second, or 80 % of a null server; p99 50 ms"),
         format!("{files:.0} of {most:.0} per second, {:.0} %; p99 {p99_ms:.0} ms", 100.0 * files / most),
         (files >= BAR || files >= 0.8 * most) && p99_ms <= 50.0,

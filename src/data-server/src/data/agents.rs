@@ -426,7 +426,10 @@ fn settings_remarks(name: &str, file: PackedModule<'_>, stands: &Module, interva
     });
     let patterns = [("str_critical", &stands.critical), ("str_warning", &stands.warning)];
     let patterns = patterns.into_iter().filter(|_| stands.is_text()).filter_map(|(about, threshold)| {
-        threshold.text.syntax_error().map(|why| remark(name, about, format!("{why}; the module's status is unknown")))
+        threshold
+            .text
+            .syntax_error()
+            .map(|why| remark(name, about, format!("{why}; the module's status is unknown")))
     });
     of_file.chain(patterns).collect()
 }

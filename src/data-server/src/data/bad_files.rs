@@ -52,7 +52,8 @@ impl BadFiles {
         let parts = [
             (deleted > 0)
                 .then(|| format!("it is full ({files} files or {mib} MiB); oldest files deleted: {deleted}")),
-            (unsaved > 0).then(|| format!("rejected reports that could not be saved and are lost: {unsaved}")),
+            (unsaved > 0)
+                .then(|| format!("rejected reports that could not be saved and are lost: {unsaved}")),
             error.map(|error| error.to_string()),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();

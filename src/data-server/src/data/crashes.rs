@@ -108,7 +108,10 @@ impl Crashes {
         lock(&self.slots).clear();
         self.marker.set_len(0)?;
         if !keys.is_empty() {
-            tracing::warn!(reports = keys.len(), "the data server crashed or was killed while processing reports");
+            tracing::warn!(
+                reports = keys.len(),
+                "the data server crashed or was killed while processing reports"
+            );
             fs::write(panic_file, [])?;
             self.save(&known)?;
         }

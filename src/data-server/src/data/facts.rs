@@ -108,7 +108,10 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
         info.remarks.push(Remark { module: String::new(), about: about.to_owned(), text });
     };
     if let Some(why) = &report.mended {
-        remark("characters", format!("the agent's reports are not well-formed XML, so only their valid parts are used: {why}"));
+        remark(
+            "characters",
+            format!("the agent's reports are not well-formed XML, so only their valid parts are used: {why}"),
+        );
     }
     let offset =
         report.attribute("timezone_offset").and_then(whole).and_then(|hours| i8::try_from(hours).ok());
@@ -120,7 +123,9 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
         Some(Err(why)) => {
             remark(
                 "time",
-                format!("the timestamp in the agent's reports is invalid, so the receive time is used: {why}"),
+                format!(
+                    "the timestamp in the agent's reports is invalid, so the receive time is used: {why}"
+                ),
             );
             (received, offset_h)
         }
@@ -129,7 +134,8 @@ pub(super) fn facts(report: &PackedReport, received: i64, zone: &TimeZone) -> Re
     let given = report.attribute("interval");
     let interval_s = interval_in(report);
     if let (Some(given), None) = (given, interval_s) {
-        let text = format!("the agent's interval {given:?} is not a number of seconds; assuming {INTERVAL_S} s");
+        let text =
+            format!("the agent's interval {given:?} is not a number of seconds; assuming {INTERVAL_S} s");
         remark("interval", text);
     }
     let mode = match report.attribute("agent_mode").map(str::trim) {

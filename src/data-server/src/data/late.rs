@@ -68,7 +68,8 @@ pub(super) fn join(
     let module = held.module();
     let Some(late) = held.fed.curve.as_mut() else {
         return Some(
-            "it is older than the latest value, and the stored history for its time could not be read".to_owned(),
+            "it is older than the latest value, and the stored history for its time could not be read"
+                .to_owned(),
         );
     };
     late.joined = ctx.now;

@@ -312,8 +312,7 @@ impl Lane {
                 self.hand_on(entry.clone(), shard);
                 return Ok(Taken::HandedOn);
             }
-            let why =
-                "the report was already forwarded once, but its agent belongs to yet another shard; \
+            let why = "the report was already forwarded once, but its agent belongs to yet another shard; \
                  send it again";
             let bad = Bad { why: why.to_owned(), line: None, agent: Some(facts.name) };
             self.set_aside(parsed, bad);

@@ -65,13 +65,18 @@ async fn an_acknowledgement_that_ends_tells_anew_and_the_end_is_told_once() {
     until("the notification after the snooze", async || number(&setting.db, TOLD).await == 2).await;
     store.ordered(&operator, &acknowledge(0), now()).await.unwrap();
     store.ordered(&operator, &HandBack(vec![module]), now()).await.unwrap();
-    until("the notification after the unacknowledgement", async || number(&setting.db, TOLD).await == 3).await;
+    until("the notification after the unacknowledgement", async || number(&setting.db, TOLD).await == 3)
+        .await;
 
     setting.disk(10).await;
     setting.disk(11).await;
     let rows = "SELECT kind, times_fired, reference=MIN(reference) OVER () FROM tmessage ORDER BY id";
     let rows = setting.db.rows(rows).await.unwrap();
-    assert_eq!(rows, ["fired|1|1", "fired|2|1", "fired|3|1", "recovered|3|1"], "all notifications of one problem share its reference");
+    assert_eq!(
+        rows,
+        ["fired|1|1", "fired|2|1", "fired|3|1", "recovered|3|1"],
+        "all notifications of one problem share its reference"
+    );
     stop.cancel();
     server.await.unwrap();
 }
@@ -113,7 +118,11 @@ async fn while_the_safe_module_is_critical_the_others_are_not_judged() {
     let paused: Vec<_> =
         paused.iter().map(|one| (one.module.as_str(), one.status_name(), one.held.as_str())).collect();
     assert_eq!(paused, [("link", "critical", ""), ("load", "unknown", "safe mode")]);
-    assert_eq!(send(1, 78).await, "78.00000", "the safe-mode module is evaluated first, regardless of its position in the report");
+    assert_eq!(
+        send(1, 78).await,
+        "78.00000",
+        "the safe-mode module is evaluated first, regardless of its position in the report"
+    );
     stop.cancel();
     server.await.unwrap();
 }

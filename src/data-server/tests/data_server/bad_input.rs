@@ -100,8 +100,10 @@ async fn agents_above_the_hourly_limit_go_to_bad_with_few_events_and_no_silent_l
     assert!((1..=40).contains(&single), "{single} events");
     let summarized = "SELECT COALESCE(SUM(REGEXP_SUBSTR(event, '(?<=: )[0-9]+')), 0) FROM tevent \
                       WHERE event LIKE 'Further reports%'";
-    until("a summary event for the remaining reports", async || single + number(&setting.db, summarized).await == SENT - LIMIT)
-        .await;
+    until("a summary event for the remaining reports", async || {
+        single + number(&setting.db, summarized).await == SENT - LIMIT
+    })
+    .await;
     assert_eq!(setting.limit_hits(0).await, [LimitKind::NewAgents]);
     // An hour later.
     setting.db.execute("UPDATE tagent_creation SET id_minute=id_minute-60 WHERE id_minute>0").await.unwrap();
@@ -154,5 +156,8 @@ async fn a_report_is_quarantined_after_crashes_on_two_nodes_but_not_after_one() 
     assert_eq!(setting.db.rows("SELECT name FROM tagent ORDER BY 1").await.unwrap(), ["innocent", "unlucky"]);
     stop.cancel();
     server.await.unwrap();
-    assert!(std::fs::read(marker).unwrap().iter().all(|byte| *byte == 0), "no report is marked as in progress");
+    assert!(
+        std::fs::read(marker).unwrap().iter().all(|byte| *byte == 0),
+        "no report is marked as in progress"
+    );
 }

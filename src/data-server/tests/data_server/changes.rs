@@ -107,7 +107,8 @@ async fn limits_of_a_check_count_at_once() {
     let node = NodeAgent::start(&db);
     let servers = Servers::start(&node);
     store.ordered(&operator(), &elpis_store::RunCheck(module), 0).await.unwrap();
-    until("the check's first value", async || number(&db, "SELECT data+0 FROM tagent_status").await == 42).await;
+    until("the check's first value", async || number(&db, "SELECT data+0 FROM tagent_status").await == 42)
+        .await;
     // The check's next run is minutes away, so the new state cannot come from a new sample.
     becomes(&db, &store, module, "40..", 1).await;
     becomes(&db, &store, module, "50..", 0).await;

@@ -124,7 +124,10 @@ async fn a_check_runs_once_a_slot_through_handovers_and_a_raised_session() {
         number(&db, "SELECT COUNT(*) FROM tevent WHERE event_type='going_up_critical'").await == 1
     })
     .await;
-    until("the agent's critical count", async || number(&db, "SELECT critical_count FROM tagent_count").await == 1).await;
+    until("the agent's critical count", async || {
+        number(&db, "SELECT critical_count FROM tagent_count").await == 1
+    })
+    .await;
 
     servers.stop().await;
     assert_no_slot_twice(&db).await;

@@ -35,7 +35,8 @@ async fn an_older_program_that_comes_back_finds_the_last_values() {
     };
     let last = send_until(&mut setting, true).await;
     setting.node.change(|_, lease| lease.level = 0);
-    until("the last value in the format of older versions", async || stored(&setting).await == (last, last)).await;
+    until("the last value in the format of older versions", async || stored(&setting).await == (last, last))
+        .await;
     send_until(&mut setting, false).await;
     setting.node.change(|_, lease| lease.level = elpis_node_api::LEVEL);
     send_until(&mut setting, true).await;

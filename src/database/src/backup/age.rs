@@ -92,7 +92,9 @@ impl Secret {
     fn wrapping(&self, other: &[u8; 32], share: &[u8; 32], recipient: &Recipient) -> Result<[u8; 32]> {
         let salt = [*share, recipient.0].concat();
         let public = UnparsedPublicKey::new(&X25519, other);
-        agree(&self.private()?, public, odd("the header contains an invalid key"), |agreed| Ok(derive(agreed, &salt, WRAP)))
+        agree(&self.private()?, public, odd("the header contains an invalid key"), |agreed| {
+            Ok(derive(agreed, &salt, WRAP))
+        })
     }
 }
 

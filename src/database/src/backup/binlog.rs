@@ -83,7 +83,8 @@ impl<R: Read> Events<R> {
         }
         let (kind, server) = (self.head[4], u32::from_le_bytes(number(&self.head, 5)));
         let length = u32::from_le_bytes(number(&self.head, 9)) as usize;
-        let body = length.checked_sub(HEADER).ok_or_else(|| odd("a binary log event is shorter than its header"))?;
+        let body =
+            length.checked_sub(HEADER).ok_or_else(|| odd("a binary log event is shorter than its header"))?;
         // The type codes are from MariaDB's `Log_event_type`.
         let ahead = match kind {
             162 => ID.min(body),
@@ -104,7 +105,9 @@ impl<R: Read> Events<R> {
             }
             162 if ahead < ID => return Err(odd("a GTID event is truncated")),
             162 if u32::from_le_bytes(number(own, 8)) != 0 => {
-                return Err(odd("the binary log contains transactions from a replication domain other than 0"));
+                return Err(odd(
+                    "the binary log contains transactions from a replication domain other than 0",
+                ));
             }
             162 => Kind::Begin(Gtid { seq: u64::from_le_bytes(number(own, 0)), server }),
             163 => Kind::Before(newest(own)),

@@ -120,7 +120,9 @@ impl Bucket {
         let told = format!("{} {code}: {message}", status.as_u16());
         let told = told.trim_end_matches([':', ' ']);
         match (status, code) {
-            (_, "NoSuchBucket") => never(format!("bucket {} does not exist; create it first", self.bucket.name())),
+            (_, "NoSuchBucket") => {
+                never(format!("bucket {} does not exist; create it first", self.bucket.name()))
+            }
             (
                 _,
                 "AuthorizationHeaderMalformed" | "PermanentRedirect" | "AuthorizationQueryParametersError",
@@ -129,9 +131,9 @@ impl Bucket {
                 never(format!("this machine's clock differs too much from the S3 service's clock ({told})"))
             }
             // The credentials could be fixed later, but not within the retry period.
-            (StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED, _) => {
-                never(format!("the S3 service rejected the credentials, or they lack the required permission ({told})"))
-            }
+            (StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED, _) => never(format!(
+                "the S3 service rejected the credentials, or they lack the required permission ({told})"
+            )),
             (StatusCode::INSUFFICIENT_STORAGE, _) => {
                 never(format!("the S3 storage is full; free up space ({told})"))
             }
@@ -298,9 +300,9 @@ impl Bucket {
             let address = self.bucket.get_object(Some(&self.credentials), &key).sign(SIGNED);
             let begun = at;
             let no = match self.once(&Method::GET, &address, Some(at), (&Bytes::new(), ANSWER)).await {
-                Ok(answer) if at > 0 && answer.status() != StatusCode::PARTIAL_CONTENT => {
-                    never("cannot resume the download because the S3 service ignored the range request".to_owned())
-                }
+                Ok(answer) if at > 0 && answer.status() != StatusCode::PARTIAL_CONTENT => never(
+                    "cannot resume the download because the S3 service ignored the range request".to_owned(),
+                ),
                 Ok(mut answer) => loop {
                     match timeout(SILENCE, answer.chunk()).await {
                         Ok(Ok(Some(piece))) => {
@@ -397,9 +399,10 @@ mod tests {
         let data: Vec<u8> = (0..2 * PIECE + 77).map(|at| (at % 251) as u8).collect();
         let [file, note] = ["data.age", "note"].map(|name| folder.path().join(name));
         std::fs::write(&file, &data).unwrap();
-        for (address, secret, why) in
-            [(BUCKET, "wrong", "rejected the credentials"), ("nowhere", PASSWORD, "bucket nowhere does not exist")]
-        {
+        for (address, secret, why) in [
+            (BUCKET, "wrong", "rejected the credentials"),
+            ("nowhere", PASSWORD, "bucket nowhere does not exist"),
+        ] {
             let error =
                 Bucket::new(address, &access(secret)).unwrap().put_file("x", &file, &note).await.unwrap_err();
             assert!(error.to_string().contains(why), "{error}");

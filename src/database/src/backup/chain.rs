@@ -158,7 +158,12 @@ mod tests {
             ("middle segment missing", &[(1, 10, 1, 20), (1, 30, 1, 40)], &[20], true),
             ("first segment missing", &[(1, 20, 1, 30)], &[], true),
             ("diverged history", &[(1, 10, 1, 20), (2, 20, 2, 30)], &[20], true),
-            ("two segments with the same start", &[(1, 10, 1, 15), (1, 10, 1, 20), (1, 20, 1, 30)], &[20, 30], false),
+            (
+                "two segments with the same start",
+                &[(1, 10, 1, 15), (1, 10, 1, 20), (1, 20, 1, 30)],
+                &[20, 30],
+                false,
+            ),
             ("dead end", &[(1, 10, 1, 15), (1, 10, 1, 12), (1, 12, 1, 30)], &[12, 30], false),
         ];
         for (what, spans, joined, broken) in table {

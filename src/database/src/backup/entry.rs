@@ -142,7 +142,10 @@ async fn entry(from: &Place, id: &str, files: &Files) -> Result<Entry, Error> {
     let bytes = *files.get(DATA).ok_or_else(|| missing(DATA))?;
     let manifest: Manifest = parsed(MANIFEST, &from.read(id, MANIFEST).await?)?;
     if manifest.version != VERSION {
-        let text = format!("backup {id} has format version {}, but this version of Elpis supports only {VERSION}", manifest.version);
+        let text = format!(
+            "backup {id} has format version {}, but this version of Elpis supports only {VERSION}",
+            manifest.version
+        );
         return Err(Error::Other(text));
     }
     let verified = match files.get(VERIFIED) {
@@ -271,8 +274,12 @@ impl Entry {
             Until::Second(at) => {
                 let other = match at <= from {
                     true => "try an older backup",
-                    false if self.gap() => "later transactions are missing from the archive; try a newer backup",
-                    false => "use `--until latest` to restore all archived transactions, or try a newer backup",
+                    false if self.gap() => {
+                        "later transactions are missing from the archive; try a newer backup"
+                    }
+                    false => {
+                        "use `--until latest` to restore all archived transactions, or try a newer backup"
+                    }
                 };
                 let [at, from, to] = [at, from, to].map(shown);
                 Err(Error::Other(format!(
@@ -347,7 +354,11 @@ mod tests {
         entry.mark(Some(5)).await.unwrap();
         assert_eq!(named(&place, &id).await.unwrap().verified, Some(5));
         fs::write(folder.path().join(&id).join(DATA), "seal").unwrap();
-        assert_eq!(named(&place, &id).await.unwrap().verified, None, "the data file has changed since verification");
+        assert_eq!(
+            named(&place, &id).await.unwrap().verified,
+            None,
+            "the data file has changed since verification"
+        );
         entry.mark(None).await.unwrap();
         // An unverified backup is pruned only if it is older than a verified one.
         named(&place, &id).await.unwrap().mark(Some(6)).await.unwrap();

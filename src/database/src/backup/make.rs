@@ -210,9 +210,9 @@ async fn standing(folder: &Folder) -> Result<bool, Error> {
         let rows = sql.ask("reading server variables", "SELECT @@read_only AS closed").await?;
         return match rows.first().is_some_and(|row| column(row, "closed") == "0") {
             true => Ok(false),
-            false => text(
-                "this node's database is currently neither the primary nor a replica; try again later",
-            ),
+            false => {
+                text("this node's database is currently neither the primary nor a replica; try again later")
+            }
         };
     };
     let runs = ["Slave_IO_Running", "Slave_SQL_Running"].iter().all(|thread| column(row, thread) == "Yes");
@@ -265,7 +265,8 @@ async fn attempt(
     let log = log.ok_or_else(|| {
         Error::Other(
             "mariadb-backup did not report when it blocked commits; this version of mariadb-backup is \
-             not supported".to_owned(),
+             not supported"
+                .to_owned(),
         )
     })?;
     if told.position.is_some_and(|position| position != log) {

@@ -104,7 +104,10 @@ impl Place {
         };
         let failed = |e| {
             Error::File(
-                format!("cannot read directory {} (check that its disk or network drive is mounted)", folder.display()),
+                format!(
+                    "cannot read directory {} (check that its disk or network drive is mounted)",
+                    folder.display()
+                ),
                 e,
             )
         };
@@ -201,9 +204,9 @@ impl Place {
             );
         });
         let ended = timeout(LONG, over).await;
+        let ended = ended.map_err(|_| Error::Other(format!("timed out flushing {shown} to disk")))?;
         let ended =
-            ended.map_err(|_| Error::Other(format!("timed out flushing {shown} to disk")))?;
-        let ended = ended.unwrap_or_else(|_| Err(std::io::Error::other("the writer thread exited unexpectedly")));
+            ended.unwrap_or_else(|_| Err(std::io::Error::other("the writer thread exited unexpectedly")));
         ended.map_err(|e| Error::File(format!("cannot write {shown} (check the free disk space)"), e))
     }
 
@@ -283,7 +286,12 @@ pub(super) struct Pieces {
 impl Read for Pieces {
     fn read(&mut self, to: &mut [u8]) -> std::io::Result<usize> {
         while self.piece.is_empty() && self.left > 0 {
-            let broken = || std::io::Error::new(ErrorKind::NetworkDown, "the connection to the backup destination was closed");
+            let broken = || {
+                std::io::Error::new(
+                    ErrorKind::NetworkDown,
+                    "the connection to the backup destination was closed",
+                )
+            };
             self.piece = self.from.blocking_recv().ok_or_else(broken)??;
         }
         let count = self.piece.len().min(to.len());

@@ -107,7 +107,8 @@ impl Scratch {
         });
         let late = |_| Error::Silent(FETCHES.as_millis(), "fetching a binary log segment");
         let laid = timeout(FETCHES, over).await.map_err(late)?;
-        let laid = laid.unwrap_or_else(|_| Err(std::io::Error::other("the reader thread exited unexpectedly")));
+        let laid =
+            laid.unwrap_or_else(|_| Err(std::io::Error::other("the reader thread exited unexpectedly")));
         laid.map_err(|error| entry.broken(&name, error))
     }
 }
@@ -127,7 +128,10 @@ fn open(source: Source, secrets: &[Secret], piece: &Piece, to: &Path, before: i6
                 break;
             }
             if gtid.seq <= seen.seq {
-                return Err(std::io::Error::new(ErrorKind::InvalidData, "the segment's transactions are out of order"));
+                return Err(std::io::Error::new(
+                    ErrorKind::InvalidData,
+                    "the segment's transactions are out of order",
+                ));
             }
             (laid.last, seen) = (Some(gtid), gtid);
         }
@@ -179,13 +183,15 @@ async fn apply(rows: &mut MySqlConnection, number: usize, log: &str, last: Gtid)
             (reached, since) = (position, Instant::now());
         }
         if since.elapsed() > APPLIES {
-            return Err(
-                Error::Silent(APPLIES.as_millis(), "replaying binary logs").into()
-            );
+            return Err(Error::Silent(APPLIES.as_millis(), "replaying binary logs").into());
         }
         sleep(LOOK).await;
     }
     let end = format!("STOP SLAVE 'log{number}'; RESET SLAVE 'log{number}' ALL");
-    let ended = within("the restored server did not respond", rows.execute(sqlx::raw_sql(AssertSqlSafe(end))));
-    ended.await?.map(|_| ()).map_err(|error| Error::Sql("cleaning up after the binary log replay", error).into())
+    let ended =
+        within("the restored server did not respond", rows.execute(sqlx::raw_sql(AssertSqlSafe(end))));
+    ended
+        .await?
+        .map(|_| ())
+        .map_err(|error| Error::Sql("cleaning up after the binary log replay", error).into())
 }

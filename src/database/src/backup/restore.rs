@@ -225,7 +225,9 @@ pub(crate) async fn take(folder: &Folder, events: &Events) {
         };
         let text = match done {
             Ok(Ok(())) => "the database has been replaced with the restored backup".to_owned(),
-            Ok(Err(error)) => format!("cannot replace the database with the restored backup: {error}; retrying"),
+            Ok(Err(error)) => {
+                format!("cannot replace the database with the restored backup: {error}; retrying")
+            }
             Err(error) => format!("cannot replace the database with the restored backup: {error}; retrying"),
         };
         if said != text {

@@ -90,7 +90,9 @@ pub async fn save(
     }
     let end = committed(&folder, last).await?;
     let saved = loop {
-        let Some(after) = entry.chain.end() else { break Saved::Gap("the backup does not record its last transaction".to_owned()) };
+        let Some(after) = entry.chain.end() else {
+            break Saved::Gap("the backup does not record its last transaction".to_owned());
+        };
         has_room(&own)?;
         let (data, to, recipients, end) = (folder.data(), own.clone(), recipients.to_vec(), end.clone());
         let cut = tokio::task::spawn_blocking(move || cut(&data, after, &end, &to, &recipients));
@@ -181,10 +183,12 @@ fn before(events: &mut Events<impl Read>) -> std::io::Result<Option<Gtid>> {
 fn joins(seen: Gtid, after: Gtid) -> Option<Found> {
     match seen == after {
         true => None,
-        false if seen.seq == after.seq => {
-            Some(Found::Gap(format!("the archive ends at {after}, but the database has {seen} at that position")))
-        }
-        false => Some(Found::Gap(format!("the archive ends at {after}, but that transaction is not in the binary logs"))),
+        false if seen.seq == after.seq => Some(Found::Gap(format!(
+            "the archive ends at {after}, but the database has {seen} at that position"
+        ))),
+        false => Some(Found::Gap(format!(
+            "the archive ends at {after}, but that transaction is not in the binary logs"
+        ))),
     }
 }
 

@@ -145,7 +145,10 @@ impl Scratch {
             .map_err(Bad::Backup)?;
         let moment = copy::moment(&scratch.data()).map_err(Bad::Backup)?;
         if moment != entry.manifest.log {
-            let text = format!("the backup's data is at binary log position {moment}, but its manifest specifies {}", entry.manifest.log);
+            let text = format!(
+                "the backup's data is at binary log position {moment}, but its manifest specifies {}",
+                entry.manifest.log
+            );
             return Err(Bad::Backup(Error::Other(text)));
         }
         let mut rows = scratch.start().await?;
@@ -168,7 +171,8 @@ impl Scratch {
             return Err(Error::Other(format!("the path {} is too long for a Unix socket", folder.display())));
         }
         let failed = |e| Error::File(format!("cannot use {}", folder.display()), e);
-        let lock = lock(&place.join("scratch.lock"), "another backup is being verified or restored on this node")?;
+        let lock =
+            lock(&place.join("scratch.lock"), "another backup is being verified or restored on this node")?;
         // Stop a scratch server left behind by a killed process.
         let pid = fs::read_to_string(folder.join("pid")).ok().and_then(|pid| pid.trim().parse().ok());
         if let Some(pid) = pid {
@@ -231,7 +235,8 @@ impl Scratch {
             .kill_on_drop(true)
             .spawn()
             .map_err(|e| Error::File("cannot start mbstream".to_owned(), e))?;
-        let mut to = child.stdin.take().ok_or_else(|| Error::Other("cannot open the input of mbstream".to_owned()))?;
+        let mut to =
+            child.stdin.take().ok_or_else(|| Error::Other("cannot open the input of mbstream".to_owned()))?;
         let (send, mut pieces) = mpsc::channel::<std::io::Result<Vec<u8>>>(WAITING);
         let (data, secrets) = (entry.data(), secrets.to_vec());
         let name = entry.path(DATA);
@@ -260,10 +265,12 @@ impl Scratch {
         });
         loop {
             let silence = entry.place.silence();
-            let late =
-                |_| Error::Other(format!("no data received from {name} for {} s; giving up", silence.as_secs()));
+            let late = |_| {
+                Error::Other(format!("no data received from {name} for {} s; giving up", silence.as_secs()))
+            };
             let piece = timeout(silence, pieces.recv()).await.map_err(late)?;
-            let piece = piece.unwrap_or_else(|| Err(std::io::Error::other("the reader thread exited unexpectedly")));
+            let piece =
+                piece.unwrap_or_else(|| Err(std::io::Error::other("the reader thread exited unexpectedly")));
             let piece = piece.map_err(|error| entry.broken(DATA, error))?;
             if piece.is_empty() {
                 break;

@@ -71,7 +71,8 @@ fn in_memory(text: &str) -> Result<(File, String), No> {
 impl Ssh {
     /// Creates a client for `address`, which has the form `USER@HOST:PORT/FOLDER`.
     pub(super) fn new(address: &str, access: &Access) -> Result<Ssh, Error> {
-        let odd = || Error::Other(format!("sftp://{address} is not a valid URL; expected sftp://USER@HOST/FOLDER"));
+        let odd =
+            || Error::Other(format!("sftp://{address} is not a valid URL; expected sftp://USER@HOST/FOLDER"));
         let (server, folder) = address.split_once('/').ok_or_else(odd)?;
         let (user, server) = server.split_once('@').ok_or_else(odd)?;
         let (host, port) = match server.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
@@ -124,8 +125,9 @@ impl Ssh {
     async fn connect(&self) -> Result<Line, No> {
         let (_key, key) = in_memory(&format!("{}\n", self.key.trim_end()))?;
         let (_known, known) = in_memory(&format!("* {}\n", self.host_key))?;
-        let ssh = program("ssh")
-            .map_err(|_| never("ssh is not installed on this machine; install it (Debian: openssh-client)".to_owned()))?;
+        let ssh = program("ssh").map_err(|_| {
+            never("ssh is not installed on this machine; install it (Debian: openssh-client)".to_owned())
+        })?;
         let mut command = tokio::process::Command::new(ssh);
         command.args(["-F", "none", "-T", "-p", &self.port.to_string(), "-l", &self.user]);
         for option in [
@@ -408,7 +410,10 @@ fn judged(text: &str) -> No {
         text.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("the server did not respond").trim();
     let last: String = last.chars().take(200).collect();
     if text.contains("Host key verification failed") || text.contains("HOST IDENTIFICATION HAS CHANGED") {
-        return never("the server's host key does not match the configured one; this may be a different server".to_owned());
+        return never(
+            "the server's host key does not match the configured one; this may be a different server"
+                .to_owned(),
+        );
     }
     if text.contains("Permission denied")
         || text.contains("invalid format")
@@ -442,7 +447,10 @@ mod tests {
         let other = Sshd::new_key();
         for (access, why) in [
             (Access { sftp_key: other.0, ..access.clone() }, "rejected the private key"),
-            (Access { sftp_key: "no key".to_owned(), ..access.clone() }, "rejected the private key, or the key is invalid"),
+            (
+                Access { sftp_key: "no key".to_owned(), ..access.clone() },
+                "rejected the private key, or the key is invalid",
+            ),
             (Access { sftp_host_key: other.1, ..access.clone() }, "host key does not match"),
         ] {
             let error = of(&access).list("").await.unwrap_err().to_string();
@@ -466,7 +474,10 @@ mod tests {
                 sleep(Duration::from_millis(1)).await;
             }
             server.stop();
-            assert!(server.size(&format!("backups/{name}")) < size, "the upload finished before the server was stopped");
+            assert!(
+                server.size(&format!("backups/{name}")) < size,
+                "the upload finished before the server was stopped"
+            );
             server.again();
         });
         put.unwrap();

@@ -50,7 +50,9 @@ pub(super) async fn sums(conn: &mut MySqlConnection) -> Result<BTreeMap<String, 
         let asked = asked.map_err(|_| Error::Silent(LIMIT.as_millis(), "computing a table checksum"))??;
         let mut numbers = asked.split(' ').map(|number| number.parse().ok());
         let (Some(Some(rows)), Some(Some(sum))) = (numbers.next(), numbers.next()) else {
-            return Err(Error::Other(format!("cannot compute the checksum of {name}: unexpected result {asked:?}")));
+            return Err(Error::Other(format!(
+                "cannot compute the checksum of {name}: unexpected result {asked:?}"
+            )));
         };
         tables.insert(name, Table { rows, sum });
         conn.execute("ROLLBACK TO SAVEPOINT table_done").await.map_err(failed)?;
@@ -96,7 +98,12 @@ mod tests {
         let found = of(&[("a", 1, 1), ("b", 1, 2), ("c", 3, 9), ("e", 0, 0)]);
         assert_eq!(
             differ(&held, &found),
-            ["b should have 2 rows but has 1", "c has a different checksum", "d is missing", "e is not in the manifest"]
+            [
+                "b should have 2 rows but has 1",
+                "c has a different checksum",
+                "d is missing",
+                "e is not in the manifest"
+            ]
         );
         assert!(differ(&held, &held).is_empty());
     }

@@ -189,7 +189,10 @@ mod tests {
             tokio::task::yield_now().await;
         }
         let mut obeying = Box::pin(table.allow(Traffic { number: 2, serve: Some(4), ..Traffic::default() }));
-        assert!(timeout(Duration::from_millis(50), &mut obeying).await.is_err(), "must wait while a connection is still open");
+        assert!(
+            timeout(Duration::from_millis(50), &mut obeying).await.is_err(),
+            "must wait while a connection is still open"
+        );
         assert!(table.open(Kind::Serve { epoch: 3 }).is_none(), "new connections must already be rejected");
         go_on.send(()).unwrap();
         obeying.await;
@@ -211,7 +214,10 @@ mod tests {
             table.allow(Traffic { number: 1, serve: Some(4), ..Traffic::default() }).await;
         };
         assert!(tokio::join!(wanted, opens).0.is_some());
-        assert!(table.opened(Kind::Serve { epoch: 3 }, long).await.is_none(), "a past epoch must be rejected");
+        assert!(
+            table.opened(Kind::Serve { epoch: 3 }, long).await.is_none(),
+            "a past epoch must be rejected"
+        );
         assert!(table.opened(Kind::Serve { epoch: 5 }, Duration::from_millis(20)).await.is_none());
     }
 

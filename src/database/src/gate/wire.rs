@@ -69,7 +69,12 @@ pub(super) async fn send(to: &mut (impl AsyncWrite + Unpin), of: DatabaseKind, a
 pub(super) async fn asked(from: &mut (impl AsyncRead + Unpin)) -> Result<(DatabaseKind, Ask)> {
     let mut bytes = [0; LENGTH];
     from.read_exact(&mut bytes).await?;
-    let odd = || Error::new(ErrorKind::InvalidData, "invalid handshake: the peer is not a database proxy, or uses a different protocol version");
+    let odd = || {
+        Error::new(
+            ErrorKind::InvalidData,
+            "invalid handshake: the peer is not a database proxy, or uses a different protocol version",
+        )
+    };
     Ask::read(bytes).ok_or_else(odd)
 }
 

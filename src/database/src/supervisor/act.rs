@@ -31,7 +31,10 @@ impl Supervisor {
             Action::Install => {
                 self.events.say(
                     "database",
-                    &format!("initializing the first copy of the {} on this node", self.folder.kind().words()),
+                    &format!(
+                        "initializing the first copy of the {} on this node",
+                        self.folder.kind().words()
+                    ),
                 );
                 self.folder.install().await
             }
@@ -43,7 +46,9 @@ impl Supervisor {
                 self.cut = true;
                 let number = self.order_gate(None, &BTreeSet::new());
                 if self.gate.obeyed(number, CUT).await.is_none() {
-                    tracing::warn!("the database proxy did not close the connection to the replication source in time");
+                    tracing::warn!(
+                        "the database proxy did not close the connection to the replication source in time"
+                    );
                 }
                 self.sql.run("stopping the replication I/O thread", "STOP SLAVE IO_THREAD").await
             }
@@ -54,10 +59,17 @@ impl Supervisor {
                 self.source.set(None)
             }
             Action::Follow { primary, acks } => self.follow(*primary, *acks, &task.context).await,
-            Action::StartSql => self.sql.run("starting the replication SQL thread", "START SLAVE SQL_THREAD").await,
+            Action::StartSql => {
+                self.sql.run("starting the replication SQL thread", "START SLAVE SQL_THREAD").await
+            }
             Action::SetAcks { on } => {
                 self.sql.run("stopping the replication I/O thread", "STOP SLAVE IO_THREAD").await?;
-                self.sql.run("configuring semi-synchronous replication on the replica", if *on { ACKS_ON } else { ACKS_OFF }).await?;
+                self.sql
+                    .run(
+                        "configuring semi-synchronous replication on the replica",
+                        if *on { ACKS_ON } else { ACKS_OFF },
+                    )
+                    .await?;
                 self.reach_source(self.source.node()).await?;
                 self.sql.run("starting the replication I/O thread", "START SLAVE IO_THREAD").await
             }
@@ -66,14 +78,20 @@ impl Supervisor {
                 self.rows.clear();
                 // The pending probe was abandoned along with the other writes.
                 self.probe = Probe::default();
-                self.sql.run("configuring semi-synchronous replication on the primary", if *on { WAITS_ON } else { WAITS_OFF }).await
+                self.sql
+                    .run(
+                        "configuring semi-synchronous replication on the primary",
+                        if *on { WAITS_ON } else { WAITS_OFF },
+                    )
+                    .await
             }
             Action::WriteFence { epoch } => self.write_fence(*epoch, &task.context).await,
             Action::Open { epoch } => {
                 self.sql.run("disabling read-only mode", "SET GLOBAL read_only=0").await?;
                 (self.memory.leading, self.spares) = (Some(*epoch), None);
                 let what = self.folder.kind().words();
-                self.events.say("database", &format!("this node's {what} is now the primary (epoch {epoch})"));
+                self.events
+                    .say("database", &format!("this node's {what} is now the primary (epoch {epoch})"));
                 Ok(())
             }
             Action::Close => {
@@ -142,7 +160,12 @@ impl Supervisor {
         }
         let id = replica_id(context.node);
         self.sql.run_made("setting the replica's server_id", format!("SET GLOBAL server_id={id}")).await?;
-        self.sql.run("configuring semi-synchronous replication on the replica", if acks { ACKS_ON } else { ACKS_OFF }).await?;
+        self.sql
+            .run(
+                "configuring semi-synchronous replication on the replica",
+                if acks { ACKS_ON } else { ACKS_OFF },
+            )
+            .await?;
         self.source.set(Some((primary, port)))?;
         self.sql.run_made("setting the replication source", change_master(port, login)?).await?;
         self.sql.run("starting replication", "START SLAVE").await
@@ -195,7 +218,8 @@ impl Supervisor {
                 return Ok(());
             }
             for id in ids {
-                if let Err(error) = self.sql.run_made("killing a replica's dump thread", format!("KILL {id}")).await
+                if let Err(error) =
+                    self.sql.run_made("killing a replica's dump thread", format!("KILL {id}")).await
                 {
                     tracing::debug!(%error, "the dump thread has already exited");
                 }

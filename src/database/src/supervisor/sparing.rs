@@ -20,7 +20,8 @@ impl Supervisor {
         if self.folder.kind() != DatabaseKind::History || !leads || self.spares == Some(short) {
             return;
         }
-        match self.sql.run_soon("updating the low disk space flag", if short { SHORT } else { ENOUGH }).await {
+        match self.sql.run_soon("updating the low disk space flag", if short { SHORT } else { ENOUGH }).await
+        {
             Ok(()) => {}
             // The tables do not exist yet, so nothing can fill the disk. They are created with the flag
             // cleared.

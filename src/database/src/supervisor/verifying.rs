@@ -98,7 +98,10 @@ mod tests {
         verifying.on((7, 1));
         assert!(!verifying.due());
         verifying.on((7, 2));
-        assert!(verifying.due() && verifying.outcome.is_none(), "restarting replication must discard the result");
+        assert!(
+            verifying.due() && verifying.outcome.is_none(),
+            "restarting replication must discard the result"
+        );
         verifying.begin(async { Ok(vec!["tevent".to_owned(), "tagent".to_owned()]) });
         ends(&verifying).await;
         assert!(

@@ -38,8 +38,7 @@ pub(super) fn is_installed() -> bool {
 pub(super) fn list() -> Result<Vec<Disk>> {
     let listed = run("lsblk", &LSBLK)?;
     let device = fs::read_to_string(Path::new(NOTES).join("device")).unwrap_or_default();
-    disks(&listed, device.trim().strip_prefix("/dev/"))
-        .context("cannot parse the output of lsblk")
+    disks(&listed, device.trim().strip_prefix("/dev/")).context("cannot parse the output of lsblk")
 }
 
 /// Starts the installation unit at a user's request.
@@ -67,7 +66,10 @@ async fn start(node: &Cluster, choice: &Choice, passphrase: Option<&str>, how: &
             unlock::hand_passphrase(passphrase)?;
         }
         (Some(Unlock::Passphrase), None) => {
-            bail!("the passphrase must be entered interactively: press i, then type `{} passphrase`", disk.name);
+            bail!(
+                "the passphrase must be entered interactively: press i, then type `{} passphrase`",
+                disk.name
+            );
         }
         (Some(Unlock::Tpm), _) => unlock::needs_tpm()?,
         (None, _) => {}
@@ -146,8 +148,10 @@ fn write(choice: &Choice, alone: bool, told: &mut Told) -> Result<()> {
     unlock::forget_shown()?;
     let disks = list()?;
     let disk = choose(&disks, choice).map_err(anyhow::Error::msg)?.name.clone();
-    let device = fs::read_to_string(Path::new(NOTES).join("device")).context("cannot determine the device of the medium")?;
-    let source = Source::open(Path::new(device.trim())).context("cannot read the medium; boot from it again")?;
+    let device = fs::read_to_string(Path::new(NOTES).join("device"))
+        .context("cannot determine the device of the medium")?;
+    let source =
+        Source::open(Path::new(device.trim())).context("cannot read the medium; boot from it again")?;
 
     told.step(&format!("partitioning {disk}"))?;
     let device = format!("/dev/{disk}");
@@ -195,8 +199,8 @@ fn bios(source: &Source, device: &str, disk: &str) -> Result<()> {
     target.read_exact_at(&mut first, 0)?;
     let sector = boot_sector(&source.bytes("boot/disk/boot.img")?, &first, core_at)
         .context("boot.img is too short")?;
-    let core =
-        boot_core(&source.bytes("boot/disk/core.img")?, core_at).context("core.img does not fit its partition")?;
+    let core = boot_core(&source.bytes("boot/disk/core.img")?, core_at)
+        .context("core.img does not fit its partition")?;
     target.write_all_at(&core, core_at * SECTOR)?;
     target.write_all_at(&sector, 0)?;
     target.sync_all().with_context(|| format!("cannot write {device}"))
@@ -246,7 +250,8 @@ fn state(disk: &str, device: impl Fn(&str, u32) -> String, recovery: Option<&str
         fs::create_dir(kept.at.join(folder))?;
         own(&kept.at.join(folder))?;
     }
-    fs::copy(owner.join("identity.json"), kept.at.join("identity.json")).context("cannot copy the machine's identity")?;
+    fs::copy(owner.join("identity.json"), kept.at.join("identity.json"))
+        .context("cannot copy the machine's identity")?;
     own(&kept.at.join("identity.json"))?;
     fs::set_permissions(kept.at.join("identity.json"), PermissionsExt::from_mode(0o644))?;
     let said = answers()?.0.options();

@@ -202,7 +202,8 @@ async fn agents(node: &Cluster) -> Result<usize> {
                     .count());
             }
             Err(error) if tries == 0 => {
-                return Err(error).context("cannot check whether this node has agents that would be lost: try again");
+                return Err(error)
+                    .context("cannot check whether this node has agents that would be lost: try again");
             }
             Err(_) => sleep(LOOK).await,
         }

@@ -12,7 +12,8 @@ const RC: &str = "/usr/share/elpis/login.rc";
 
 /// Opens the shell on this screen's terminal. The status screen exits and restarts when the shell ends.
 pub(super) fn open(code: &str) -> Result<()> {
-    let terminal = std::fs::read_link("/proc/self/fd/0").context("the status screen is not attached to a terminal")?;
+    let terminal =
+        std::fs::read_link("/proc/self/fd/0").context("the status screen is not attached to a terminal")?;
     let terminal = terminal.strip_prefix("/dev").unwrap_or(&terminal).display().to_string();
     let spent = elpis_console::emergency::spend(&Path::new(STATE).join("console"), code);
     // The `<4>` prefix makes the journal record the line as a warning.

@@ -205,12 +205,36 @@ mod tests {
         let has = [ip(1), ip(2)];
         assert_eq!(choose(None, None, Some(ip(2)), &has), Some(ip(2)));
         assert_eq!(choose(None, None, None, &has), Some(ip(1)));
-        assert_eq!(choose(Some(ip(3)), Some((ip(1), true)), Some(ip(2)), &has), None, "waits for the configured address");
-        assert_eq!(choose(None, Some((ip(3), true)), Some(ip(2)), &has), None, "waits for the previous address");
-        assert_eq!(choose(None, Some((ip(3), false)), Some(ip(2)), &has), Some(ip(2)), "the previous address did not return");
-        assert_eq!(choose(None, Some((ip(3), false)), None, &has), None, "an existing node does not use an arbitrary interface");
-        assert_eq!(choose(None, Some((ip(3), false)), None, &[ip(1)]), Some(ip(1)), "the only address is used");
-        assert_eq!(choose(None, Some((ip(1), true)), Some(ip(2)), &has), Some(ip(1)), "the previous address is still assigned");
+        assert_eq!(
+            choose(Some(ip(3)), Some((ip(1), true)), Some(ip(2)), &has),
+            None,
+            "waits for the configured address"
+        );
+        assert_eq!(
+            choose(None, Some((ip(3), true)), Some(ip(2)), &has),
+            None,
+            "waits for the previous address"
+        );
+        assert_eq!(
+            choose(None, Some((ip(3), false)), Some(ip(2)), &has),
+            Some(ip(2)),
+            "the previous address did not return"
+        );
+        assert_eq!(
+            choose(None, Some((ip(3), false)), None, &has),
+            None,
+            "an existing node does not use an arbitrary interface"
+        );
+        assert_eq!(
+            choose(None, Some((ip(3), false)), None, &[ip(1)]),
+            Some(ip(1)),
+            "the only address is used"
+        );
+        assert_eq!(
+            choose(None, Some((ip(1), true)), Some(ip(2)), &has),
+            Some(ip(1)),
+            "the previous address is still assigned"
+        );
         assert_eq!(choose(None, None, Some(ip(2)), &[]), None);
     }
 }

@@ -138,7 +138,10 @@ fn below(folder: &OwnedFd, owner: Owner, mode: u32, files: u32, depth: u32) -> R
                 if kind(&held) == SFlag::S_IFREG && held.st_nlink == 1 {
                     own(&file, &held, owner, files)?;
                 } else {
-                    eprintln!("elpis: skipping {}: it is hard-linked or not a regular file", name.to_string_lossy());
+                    eprintln!(
+                        "elpis: skipping {}: it is hard-linked or not a regular file",
+                        name.to_string_lossy()
+                    );
                 }
             }
             _ => {}

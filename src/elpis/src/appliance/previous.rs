@@ -14,7 +14,10 @@ pub(super) const UNIT: &str = "elpis-previous.service";
 
 /// Starts the rollback unit at a user's request.
 pub(super) fn order() -> Result<String> {
-    ensure!(is_installed(), "this machine is running from its boot medium: there is no version to roll back to");
+    ensure!(
+        is_installed(),
+        "this machine is running from its boot medium: there is no version to roll back to"
+    );
     ensure!(!runs(), "a disk operation is in progress: wait for it to finish");
     join::systemctl(&["start", "--no-block", UNIT])?;
     Ok("checking the other version".to_owned())
@@ -51,7 +54,8 @@ fn is_whole(boot: &Boot, disk: &str, slot: Slot, file: &str) -> Result<()> {
         ensure!(size > 0, "its BIOS boot file {name} is missing");
     }
     // The UEFI kernel image contains its options verbatim.
-    let image = fs::read(boot.0.at.join("EFI/Linux").join(file)).context("cannot read its UEFI kernel image")?;
+    let image =
+        fs::read(boot.0.at.join("EFI/Linux").join(file)).context("cannot read its UEFI kernel image")?;
     let root = format!("elpis.roothash={hash} ");
     ensure!(
         image.windows(root.len()).any(|bytes| bytes == root.as_bytes()),
@@ -59,6 +63,7 @@ fn is_whole(boot: &Boot, disk: &str, slot: Slot, file: &str) -> Result<()> {
     );
     let partition = part_device(disk, slot.number());
     let offset = format!("--hash-offset={offset}");
-    run("veritysetup", &["verify", &partition, &partition, hash, &offset]).context("its root file system is corrupt")?;
+    run("veritysetup", &["verify", &partition, &partition, hash, &offset])
+        .context("its root file system is corrupt")?;
     Ok(())
 }

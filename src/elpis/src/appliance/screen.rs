@@ -154,8 +154,7 @@ async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
 /// Returns the recovery from a lost quorum or primary that the status offers.
 async fn way_out(node: &Cluster) -> Result<GiveUp> {
     let seen = status(node).await.context("the node daemon is not responding yet")?;
-    let none =
-        "no recovery is available; if nodes are unreachable, you can continue without them after two \
+    let none = "no recovery is available; if nodes are unreachable, you can continue without them after two \
          minutes";
     GiveUp::shown(&seen).context(none)
 }

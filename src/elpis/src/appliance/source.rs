@@ -74,8 +74,8 @@ impl Source {
         let part = Path::new(WORK).join(UEFI);
         let copied = self.copy(UEFI, &part, None).and_then(|()| {
             let uefi = Mounted::new(&part.display().to_string(), "uefi", &["-t", "vfat", "-o", "ro,loop"])?;
-            let from =
-                File::open(uefi.at.join(UEFI_FILE)).with_context(|| format!("{UEFI} does not contain {UEFI_FILE}"))?;
+            let from = File::open(uefi.at.join(UEFI_FILE))
+                .with_context(|| format!("{UEFI} does not contain {UEFI_FILE}"))?;
             let mut written = target(to)?;
             self.compare(&format!("uefi/{UEFI_FILE}"), from, &mut written, |_| Ok(()))?;
             written.sync_all().with_context(|| format!("cannot write {}", to.display()))?;
@@ -101,12 +101,15 @@ impl Source {
         let text = self.options()?;
         let option =
             |name: &str| text.split_whitespace().find_map(|word| word.strip_prefix(name)).map(str::to_owned);
-        option("elpis.roothash=").zip(option("elpis.offset=")).context("the image specifies no root file system")
+        option("elpis.roothash=")
+            .zip(option("elpis.offset="))
+            .context("the image specifies no root file system")
     }
 
     /// Returns the image's kernel options.
     pub(super) fn options(&self) -> Result<String> {
-        let text = String::from_utf8(self.bytes("boot/disk/options")?).context("cannot read the kernel options")?;
+        let text =
+            String::from_utf8(self.bytes("boot/disk/options")?).context("cannot read the kernel options")?;
         Ok(text.trim().to_owned())
     }
 

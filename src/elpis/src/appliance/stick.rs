@@ -120,8 +120,9 @@ pub(super) fn take() {
     if Path::new(TAKEN).exists() {
         return;
     }
-    let mut wrong =
-        keep().unwrap_or_else(|error| vec![format!("cannot apply the configuration from the USB drive: {error:#}")]);
+    let mut wrong = keep().unwrap_or_else(|error| {
+        vec![format!("cannot apply the configuration from the USB drive: {error:#}")]
+    });
     wrong.extend(let_in().unwrap_or_else(|error| Some(format!("cannot enable SSH: {error:#}"))));
     for text in &wrong {
         eprintln!("elpis: {text}");

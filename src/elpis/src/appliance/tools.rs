@@ -85,10 +85,8 @@ impl Told {
 }
 
 pub(super) fn run(program: &str, arguments: &[&str]) -> Result<String> {
-    let done = Command::new(program)
-        .args(arguments)
-        .output()
-        .with_context(|| format!("cannot start {program}"))?;
+    let done =
+        Command::new(program).args(arguments).output().with_context(|| format!("cannot start {program}"))?;
     let said = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success(), "{program} {} failed: {}", arguments.join(" "), said.trim());
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())

@@ -148,7 +148,10 @@ pub(super) fn needs_tpm() -> Result<()> {
     while Path::new(ANNOUNCED).exists() && !Path::new(TPM).exists() && begin.elapsed() < APPEARS {
         sleep(Duration::from_millis(100));
     }
-    ensure!(Path::new(TPM).exists(), "this machine has no TPM 2.0, or it is disabled in the firmware settings");
+    ensure!(
+        Path::new(TPM).exists(),
+        "this machine has no TPM 2.0, or it is disabled in the firmware settings"
+    );
     Ok(())
 }
 
@@ -254,8 +257,10 @@ fn forgive() -> Result<()> {
 fn by_tpm(disk: &str) -> Result<()> {
     needs_tpm()?;
     if let Err(error) = forgive() {
-        eprintln!("elpis: cannot reset the TPM lockout counter, so many power losses may lock the TPM \
-         temporarily: {error:#}");
+        eprintln!(
+            "elpis: cannot reset the TPM lockout counter, so many power losses may lock the TPM \
+         temporarily: {error:#}"
+        );
     }
     for part in closed() {
         let device = part_device(disk, part);

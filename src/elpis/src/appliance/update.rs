@@ -30,7 +30,10 @@ const TRIAL: Duration = Duration::from_secs(900);
 
 /// Starts the update unit at a user's request.
 pub(super) fn order() -> Result<String> {
-    ensure!(is_installed(), "this machine is running from its boot medium: restart it from the new medium instead");
+    ensure!(
+        is_installed(),
+        "this machine is running from its boot medium: restart it from the new medium instead"
+    );
     ensure!(!runs(), "a disk operation is already in progress");
     join::systemctl(&["start", "--no-block", UNIT])?;
     Ok("checking the medium".to_owned())
@@ -174,7 +177,9 @@ impl Boot {
 
     pub(super) fn entries(&self) -> Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(self.0.at.join("EFI/Linux")).context("the boot partition has no EFI/Linux")? {
+        for entry in
+            fs::read_dir(self.0.at.join("EFI/Linux")).context("the boot partition has no EFI/Linux")?
+        {
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         Ok(names)
@@ -193,7 +198,8 @@ impl Boot {
     }
 
     fn grub(&self) -> Result<BTreeMap<String, String>> {
-        let text = fs::read(self.0.at.join("grub/grubenv")).context("cannot read the GRUB environment block")?;
+        let text =
+            fs::read(self.0.at.join("grub/grubenv")).context("cannot read the GRUB environment block")?;
         Ok(read_grub(&String::from_utf8_lossy(&text)))
     }
 

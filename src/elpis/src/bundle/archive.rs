@@ -120,7 +120,10 @@ impl Archive {
         // and a rename.
         if fs::hard_link(&self.draft.0, &self.out).is_err() {
             if fs::symlink_metadata(&self.out).is_ok() {
-                bail!("{} was created by another process in the meantime; choose another name with --out", self.out.display());
+                bail!(
+                    "{} was created by another process in the meantime; choose another name with --out",
+                    self.out.display()
+                );
             }
             fs::rename(&self.draft.0, &self.out)?;
         }

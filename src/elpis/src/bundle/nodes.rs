@@ -36,9 +36,10 @@ pub(super) async fn add(archive: &mut Archive, cluster: &Cluster, log_bytes: u64
     ledger(archive, &places).await?;
     match cluster.layout() {
         Some(layout) => development(archive, layout, log_bytes)?,
-        None => archive
-            .missing("logs: they are in the systemd journal; collect them with: journalctl -u 'elpis-*' --since \
-             -1h"),
+        None => archive.missing(
+            "logs: they are in the systemd journal; collect them with: journalctl -u 'elpis-*' --since \
+             -1h",
+        ),
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Who is told of problems, and who has them.
+//! `elpis alert`, `elpis problem` and `elpis downtime`.
 
 use super::settings::{PutCompound, PutRule, PutWay, SetDelivery, SetUpAlerts, Settings};
 use crate::operate::time;
@@ -6,62 +6,64 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alert {
-    /// Say where alerts should go, for example `elpis alert setup --mail me@example.org --relay smtp://mail.example.org:587`.
-    /// Makes the way, and rules that tell of everything critical or silent
+    /// Create a notification channel and default rules for critical modules and missing data
+    ///
+    /// Example: `elpis alert setup --email me@example.org --smtp-server smtp://mail.example.org:587`
     Setup {
         #[command(flatten)]
         settings: Settings<SetUpAlerts>,
     },
-    /// Send a test message, and wait until it is delivered
+    /// Send a test notification and wait until it is delivered
     Test {
-        /// Name of the way; by default all
+        /// Name of the channel; by default all channels
         way: Option<String>,
-        /// How long to wait
+        /// How long to wait for the delivery
         #[arg(long, value_name = "DURATION", default_value_t = 60, value_parser = time::seconds_in(1..=3_600))]
         wait: u32,
     },
     /// List the rules that say who is told of what
     Rules,
-    /// Add, change or delete a rule
+    /// List, add, change or delete alert rules
     #[command(subcommand)]
     Rule(AlertRule),
     /// List alerts that are made of others
     Compounds,
-    /// Add, change or delete an alert that is made of others
+    /// List, add, change or delete compound alerts, which combine the states of several modules
     #[command(subcommand)]
     Compound(AlertCompound),
     /// List the ways by which people are told
     Ways,
     /// List the alert commands on this node, with the channels that use them
     Commands,
-    /// Add, change or delete a way
+    /// List, add, change or delete notification channels
     #[command(subcommand)]
     Way(AlertWay),
-    /// Show how messages leave; with options: change it
+    /// Show or change the delivery settings: SMTP server, proxy, console URL and heartbeat
     Delivery {
         #[command(flatten)]
         settings: Settings<SetDelivery>,
     },
     /// List what was sent to whom, and how it went, the newest first
     Messages {
-        /// Only those that are queued, claimed, handing, sent, failed, held or dropped
+        /// Filter by state: queued, claimed, handing (sending), sent, failed, held (needs review) or dropped
+        /// (cancelled)
         #[arg(long)]
         state: Option<String>,
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5_000))]
         limit: u32,
     },
-    /// Decide on a message that was refused or is held
+    /// Show the notification log, and resend or dismiss notifications
     #[command(subcommand)]
     Message(AlertMessage),
     /// List the rules that apply to a module, and whether each has fired
     Status {
-        /// Id of the module
+        /// Module ID
         #[arg(value_parser = super::monitor::id)]
         module: u64,
     },
     /// Enable or disable a rule for one module, or put it on standby, for example `elpis alert mode 12 Critical standby`
     Mode {
-        /// Id of the module
+        /// Module ID
         #[arg(value_parser = super::monitor::id)]
         module: u64,
         /// Name of the rule
@@ -72,15 +74,15 @@ pub(crate) enum Alert {
     },
     /// Fire a rule for a module once, whatever its state: all its channels get a trigger, then its resolve
     Force {
-        /// Id of the module
+        /// Module ID
         #[arg(value_parser = super::monitor::id)]
         module: u64,
         /// Name of the rule
         rule: String,
     },
-    /// Say who would be told of a module's problem. Nothing is sent
+    /// Show who would be notified of a problem with a module. Nothing is sent
     Who {
-        /// Id of the module
+        /// Module ID
         #[arg(value_parser = super::monitor::id)]
         module: u64,
     },
@@ -88,7 +90,9 @@ pub(crate) enum Alert {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertRule {
-    /// Add a rule, or change it, for example `elpis alert rule set Disks --modules "disk*" --when "above 90" --tell Mail`
+    /// Add or change a rule
+    ///
+    /// Example: `elpis alert rule set Disks --modules "disk*" --when "above 90" --notify Mail`
     Set {
         name: String,
         #[command(flatten)]
@@ -100,52 +104,56 @@ pub(crate) enum AlertRule {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertCompound {
-    /// Add a compound alert, or change it, for example
-    /// `elpis alert compound set "Office offline" --agent office --when "ping on line-1 and ping on line-2"`
+    /// Add or change a compound alert
+    ///
+    /// Example: `elpis alert compound set "Office offline" --agent office --when "ping on line-1 and ping on
+    /// line-2"`
     Set {
         name: String,
         #[command(flatten)]
         settings: Settings<PutCompound>,
     },
-    /// Delete a compound alert, with its module
+    /// Delete a compound alert and its module
     Delete { name: String },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertWay {
-    /// Add a way, or change it, for example `elpis alert way set Phone --to https://ntfy.sh/my-topic`
+    /// Add or change a channel
+    ///
+    /// Example: `elpis alert channel set Phone --to https://ntfy.sh/my-topic`
     Set {
         name: String,
         #[command(flatten)]
         settings: Settings<PutWay>,
     },
-    /// Delete a way that no rule takes
+    /// Delete a channel that no rule uses
     Delete { name: String },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertMessage {
-    /// Send it again, with those that went with it
+    /// Resend a notification that failed or needs review, together with those grouped with it
     Resend {
-        /// Id of the message, from `elpis alert messages`
+        /// Notification ID, from `elpis alert notification list`
         id: u64,
     },
-    /// Say that nobody has to hear of it any more
+    /// Dismiss a notification that failed or needs review, without sending it
     Dismiss {
-        /// Id of the message, from `elpis alert messages`
+        /// Notification ID, from `elpis alert notification list`
         id: u64,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Problem {
-    /// List what is broken now, worst and newest first: who has it, and who was told
+    /// List current problems by severity and age, with acknowledgements and notified channels
     List,
-    /// Say that you have a problem: nobody else is told of it, until it is over or gets worse
+    /// Acknowledge a problem. Notifications stop until it is resolved or gets worse
     Ack {
         #[arg(required = true, value_parser = super::monitor::id)]
         ids: Vec<u64>,
-        /// What others should know of it
+        /// Note for other operators
         #[arg(long, default_value = "")]
         note: String,
         /// Snooze for this long only: 30m, 2h, 1d
@@ -155,7 +163,7 @@ pub(crate) enum Problem {
         #[arg(long, value_name = "TIME", conflicts_with = "length")]
         until: Option<String>,
     },
-    /// Hand problems back
+    /// Unacknowledge problems, so that notifications resume
     Release {
         #[arg(required = true, value_parser = super::monitor::id)]
         ids: Vec<u64>,
@@ -164,17 +172,19 @@ pub(crate) enum Problem {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Downtime {
-    /// List planned downtimes
+    /// List current and scheduled downtimes
     List,
-    /// Hold alerts back for a while, for example `elpis downtime add --agent web-1 --for 2h`
+    /// Schedule a downtime, during which alerts are suppressed
+    ///
+    /// Example: `elpis downtime add --agent web-1 --for 2h`
     Add {
-        /// Names of agents; * stands for anything
+        /// Agent names; * is a wildcard
         #[arg(long, default_value = "")]
         agent: String,
-        /// Only these modules, in the same form
+        /// Limit the downtime to these modules; * is a wildcard
         #[arg(long, default_value = "")]
         module: String,
-        /// Group of agents, with the groups in it
+        /// Agent group, including its subgroups
         #[arg(long, default_value = "")]
         group: String,
         /// Duration: 30m, 1h30m, 1d
@@ -187,10 +197,10 @@ pub(crate) enum Downtime {
         /// or a pattern as in crontab(5)
         #[arg(long, default_value = "")]
         every: String,
-        /// Why, for others
+        /// Reason, shown to other operators
         #[arg(long, default_value = "")]
         reason: String,
     },
-    /// End a downtime, or take a planned one back
+    /// End a downtime, or cancel a scheduled one
     End { id: u32 },
 }

@@ -3,36 +3,37 @@
 use clap::{Args, Subcommand};
 use std::path::{Path, PathBuf};
 
-/// What opens an S3-compatible store or an SFTP server. Without these options the cluster's settings do, as `elpis settings` shows them.
+/// Credentials for S3-compatible object storage or an SFTP server. Without these options, the cluster's
+/// settings apply.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Opens {
-    /// Web address of the store, for s3://…; without it Amazon's of the region
+    /// Endpoint URL for s3:// destinations; by default Amazon S3 in the given region
     #[arg(long, value_name = "URL", requires = "s3_access_key")]
     pub(crate) s3_endpoint: Option<String>,
-    /// Its region; without it us-east-1, as most other stores want it
+    /// S3 region; by default us-east-1, which most S3-compatible services expect
     #[arg(long, value_name = "REGION", requires = "s3_access_key")]
     pub(crate) s3_region: Option<String>,
-    /// Name of the key
+    /// S3 access key ID
     #[arg(long, value_name = "NAME", requires = "s3_secret_key_file")]
     pub(crate) s3_access_key: Option<String>,
-    /// File with the secret key; "-" reads standard input
+    /// Read the S3 secret key from FILE ("-" for standard input)
     #[arg(long, value_name = "FILE", requires = "s3_access_key")]
     pub(crate) s3_secret_key_file: Option<PathBuf>,
-    /// File with the private key for sftp://…, without a passphrase
+    /// Private key for sftp:// destinations, without a passphrase
     #[arg(long, value_name = "FILE", requires = "sftp_host_key")]
     pub(crate) sftp_key_file: Option<PathBuf>,
-    /// The SFTP server's own key, by which it is known: a line of `ssh-keyscan HOST`
+    /// Host key of the SFTP server: one line of `ssh-keyscan HOST`
     #[arg(long, value_name = "KEY", requires = "sftp_key_file")]
     pub(crate) sftp_host_key: Option<String>,
 }
 
 impl Opens {
-    /// Nothing is named: the cluster's settings are to do.
+    /// Whether no credentials were given, so that the cluster's settings apply.
     pub(crate) fn is_empty(&self) -> bool {
         self.s3_access_key.is_none() && self.sftp_key_file.is_none()
     }
 
-    /// Options that name files with keys.
+    /// Returns the options that name key files, with their values.
     pub(crate) fn files(&self) -> [(&'static str, Option<&Path>); 2] {
         [
             ("--s3-secret-key-file", self.s3_secret_key_file.as_deref()),
@@ -43,30 +44,33 @@ impl Opens {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Make the key with which backups are opened when the cluster is lost. It is shown once, and kept on no node
+    /// Generate the key that decrypts backups if the cluster is lost. It is shown once and is not stored on
+    /// any node
     Key {
-        /// File to write the secret key to, instead of showing it
+        /// Write the secret key to FILE instead of printing it
         #[arg(long, value_name = "FILE", conflicts_with = "public")]
         out: Option<PathBuf>,
-        /// Use this public key, whose secret half you have already
+        /// Use this public key, whose secret key you already have
         #[arg(long, value_name = "age1...")]
         public: Option<String>,
-        /// Replace the key that the cluster has. Backups of before still need the old one
+        /// Replace the cluster's current key. Existing backups still need the old one
         #[arg(long)]
         replace: bool,
     },
-    /// Back this node's copy of the database up, then restore it beside the database and compare it
+    /// Back up this node's copy of the database, then verify the backup with a test restore
     Now {
-        /// Folder for backups, best on another machine's disk; s3://BUCKET/FOLDER; or sftp://USER@HOST/FOLDER
-        #[arg(long, value_name = "PLACE")]
+        /// Backup destination: a directory (preferably on another machine), s3://BUCKET/FOLDER or
+        /// sftp://USER@HOST/FOLDER
+        #[arg(long, value_name = "DESTINATION")]
         to: PathBuf,
         #[command(flatten)]
         opens: Opens,
-        /// Do not restore and compare it: it counts as none until `elpis backup verify` has done so
+        /// Skip the verification. The backup does not count as valid until `elpis backup verify` has passed
         #[arg(long)]
         no_verify: bool,
     },
-    /// Save what was written, make a backup if one is due, and remove old ones: what the node agent starts for the job `backup`
+    /// Archive binary logs, create a backup if one is due and delete expired ones. The node daemon runs this
+    /// for the `backup` job
     #[command(hide = true)]
     Due {
         #[arg(long)]
@@ -75,42 +79,46 @@ pub(crate) enum Backup {
         to: PathBuf,
         #[arg(long)]
         every: i64,
-        /// Only try the place out, and list what is there
+        /// Only test the destination and list its backups
         #[arg(long)]
         look: bool,
     },
-    /// List the backups in a place, the newest first
+    /// List the backups at a destination, newest first
     List {
-        /// Folder with backups, s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER; by default the cluster's, as `elpis settings` shows it
-        #[arg(long, value_name = "PLACE")]
+        /// Backup destination: a directory, s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER; by default the one
+        /// in `elpis settings`
+        #[arg(long, value_name = "DESTINATION")]
         from: Option<PathBuf>,
         #[command(flatten)]
         opens: Opens,
     },
-    /// Restore a backup beside this node's database, compare it with what was backed up, and remove it again
+    /// Verify a backup by restoring it into a temporary database and comparing the row counts
     Verify {
         id: String,
-        /// Folder with backups, s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER
-        #[arg(long, value_name = "PLACE")]
+        /// Backup destination: a directory, s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER
+        #[arg(long, value_name = "DESTINATION")]
         from: PathBuf,
         #[command(flatten)]
         opens: Opens,
-        /// File with the secret key of `elpis backup key`; needed for another cluster's backup
+        /// File with the secret key from `elpis backup key`; required for another cluster's backup
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
     },
-    /// Replace the database of a new cluster, while it has one node, by a backup, or by what it was at a later time. First says what will be lost
+    /// Restore a backup into a new single-node cluster, optionally to a point in time. Shows what will be
+    /// lost first
     Restore {
         id: String,
-        /// Folder with backups, s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER
-        #[arg(long, value_name = "PLACE")]
+        /// Backup destination: a directory, s3://BUCKET/FOLDER or sftp://USER@HOST/FOLDER
+        #[arg(long, value_name = "DESTINATION")]
         from: PathBuf,
         #[command(flatten)]
         opens: Opens,
-        /// File with the secret key of `elpis backup key`; needed for another cluster's backup
+        /// File with the secret key from `elpis backup key`; required for another cluster's backup
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
-        /// Time to go to, in this cluster's time zone unless you add one, such as UTC: "2026-12-24 03:10:00" is the database as it was when that second began; `latest` takes all that was saved. Without it the moment of the backup
+        /// Point in time to restore, in the cluster's time zone unless you add one. "2026-12-24 03:10:00"
+        /// restores the state at the start of that second, and `latest` applies all archived changes. By
+        /// default the time of the backup
         #[arg(
             long,
             value_name = "TIME",
@@ -119,16 +127,17 @@ pub(crate) enum Backup {
             allow_hyphen_values = true
         )]
         until: String,
-        /// Also when this cluster has agents or users: they are lost
+        /// Restore even if this cluster has agents or users, which will be lost
         #[arg(long)]
         force: bool,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
     /// Resume the heartbeat, which a restore pauses. Run it once this cluster replaces the one that was backed up
     Resume {
-        /// What becomes of notifications that were queued in the backup; resent ones are marked as possible repeats
+        /// What to do with notifications that were queued in the backup; resent ones are marked as possible
+        /// duplicates
         #[arg(long, value_parser = ["keep", "resend", "dismiss"], default_value = "keep")]
         notifications: String,
     },

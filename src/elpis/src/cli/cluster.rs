@@ -1,4 +1,4 @@
-//! Orders to nodes, to their cluster and to its database.
+//! Commands that administer nodes, the cluster, users and the database.
 
 use super::NodeDaemon;
 use crate::operate::time::duration_in;
@@ -19,26 +19,27 @@ pub(crate) struct NodeCommand {
 pub(crate) enum NodeOrder {
     /// Move all work to other nodes without a gap
     Drain { node: String },
-    /// Let a drained node take work again
+    /// Allow a drained node to take work again
     Undrain { node: String },
-    /// Remove a node from the cluster for good
+    /// Remove a node from the cluster permanently
     Remove { node: String },
-    /// Print the words that let a new machine take the place and name of a dead node; refused while that node is alive
+    /// Print a join code with which a new machine replaces a failed node under the same name. Fails while
+    /// that node is online
     Replace { node: String },
-    /// Change a node's log level for a while. Without a level: show it
+    /// Change a node's log level temporarily. Without a level: show it
     LogLevel(LogLevel),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct LogLevel {
     pub(crate) node: String,
-    /// For example "debug" or "info,elpis_probe=trace"; "default" returns to the level at the start. A level without a
-    /// name applies to Elpis's own code; name a library to include it, as in openraft=info
+    /// For example "debug" or "info,elpis_probe=trace"; "default" restores the initial level. A level without
+    /// a target applies to Elpis's own code; name a library to include it, as in openraft=info
     pub(crate) level: Option<String>,
-    /// Only for this process: node (the node agent) or a server, such as network-server
+    /// Limit the change to one service: node (the node daemon), network-server and so on
     #[arg(long, value_parser = roles())]
     pub(crate) role: Option<String>,
-    /// How long the level applies before the old one returns: 30s, 10m, 2h
+    /// How long the level applies: 30s, 10m, 2h
     #[arg(long = "for", value_name = "DURATION", requires = "level", default_value = "15m", value_parser = parse_duration)]
     pub(crate) time: u32,
 }
@@ -53,46 +54,46 @@ fn roles() -> clap::builder::PossibleValuesParser {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Update {
-    /// Give this node an image: it must be signed, and not older than the running version
+    /// Upload an update image to this node. It must be signed, and not older than the running version
     Take {
-        /// The file elpis-VERSION.iso, or an address to fetch it from, such as https://HOST/elpis-VERSION.iso;
-        /// by default the address in the machine's setting `updates`
+        /// The file elpis-VERSION.iso, or its URL; by default the URL in the machine's `updates` setting
         #[arg(value_name = "FILE|URL")]
         image: Option<String>,
     },
-    /// Show which nodes would be updated, in which order, how long it would take, and what prevents it
+    /// Show the order of the nodes, the expected duration and anything that blocks the update
     Plan {
-        /// Plan for a cluster in which monitoring may pause
+        /// Plan an update during which monitoring may pause
         #[arg(long)]
         with_pause: bool,
     },
-    /// Start the update: each node writes the image, hands over its work, restarts and is watched. Any failure stops it
+    /// Start the update. Each node in turn installs the image, drains, restarts and is observed. Any failure
+    /// stops the update
     Start {
-        /// Update even if no other node can take over the work: monitoring pauses meanwhile
+        /// Update even if no other node can take over the work, so that monitoring pauses
         #[arg(long)]
         with_pause: bool,
-        /// How long each node is watched before the next one is updated
+        /// How long to observe each node before updating the next one
         #[arg(long, value_name = "DURATION", default_value_t = 60, value_parser = crate::operate::time::seconds_in(1..=86_400))]
         watch: u32,
     },
-    /// Stop the update: no further node is touched, and the current one gets its work back
+    /// Stop the update. No further node is updated, and the current one takes work again
     Stop,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Certificate {
-    /// Use a certificate of your own on this node
+    /// Install a custom certificate on this node
     Set {
-        /// PEM, in one or several files: the certificate, those that signed it, and its key without a password
-        #[arg(required_unless_present = "kept", num_args = 1..=4, value_name = "FILE")]
+        /// One or more PEM files with the certificate, its chain and its unencrypted private key
+        #[arg(required_unless_present = "stored", num_args = 1..=4, value_name = "FILE")]
         files: Vec<PathBuf>,
-        /// In place of files: what the console of this node was given, as the database has it
+        /// Instead of files, use the certificate that the database has stored for NODE
         #[arg(long, value_name = "NODE", conflicts_with = "files")]
         kept: Option<String>,
     },
-    /// List other certificates that consoles were given, as the database and its backups have them
+    /// List the custom certificates that are stored in the database and its backups
     Kept,
-    /// Go back to the certificate that the machine made itself
+    /// Revert to the machine's self-signed certificate
     Own,
     /// Print the console's current certificate as PEM
     Pem,
@@ -100,43 +101,43 @@ pub(crate) enum Certificate {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AddressOrder {
-    /// Add an address; a node takes it at once. The nodes need a network interface in its network
+    /// Add a virtual IP. A node claims it immediately; nodes need a network interface in its subnet
     Add {
         /// An IPv4 address, such as 10.0.0.50
         address: String,
     },
-    /// Remove an address
+    /// Remove a virtual IP
     Remove { address: String },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {
-    /// List people who may sign in to the console
+    /// List console users
     List,
-    /// Add somebody who may sign in. A password is made and printed; it must be changed at the first sign-in
+    /// Add a user. By default a password is generated and printed; it must be changed at the first sign-in
     Add {
         name: String,
-        /// reader = may look at everything, admin = may change it
+        /// A viewer has read-only access; an admin can change everything
         #[arg(long, default_value = "reader", value_parser = ["reader", "admin"])]
         role: String,
-        /// File with the first password; "-" reads standard input
+        /// Read the initial password from FILE ("-" for standard input)
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
     },
-    /// Make a user an administrator, or a reader
+    /// Change a user's role
     Set {
         name: String,
         #[arg(long, value_parser = ["reader", "admin"])]
         role: String,
     },
-    /// Lock a user out and end all of the user's sessions
+    /// Delete a user and end all of the user's sessions
     Delete { name: String },
-    /// Replace a lost password and end all of the user's sessions. Without a file, a new password is made and printed;
+    /// Reset a password and end all of the user's sessions. By default a password is generated and printed;
     /// it must be changed at the next sign-in
     ResetPassword {
         #[arg(default_value = "admin")]
         name: String,
-        /// File with the new password; "-" reads standard input
+        /// Read the new password from FILE ("-" for standard input)
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
     },
@@ -144,46 +145,52 @@ pub(crate) enum User {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
-    /// Form a cluster of this one node. Unless you name a database, the nodes run their own
-    // Where all of a group is optional clap asks for its parts still.
+    /// Create a single-node cluster. The nodes run their own database unless you specify an external one
+    // clap requires the arguments of a flattened group even if the group itself is optional.
     #[command(mut_arg("url", |url| url.required(false)))]
     Init(Init),
-    /// Set the external database and its administration account, which creates the nodes' own accounts
+    /// Set the external database and the administration account that creates the nodes' database accounts
     Database(DatabaseArgs),
-    /// Print the words that let one new node join
+    /// Print a join code for one new node
     AddNode,
-    /// Let a new appliance in, with the six words on its screen: it leaves its own cluster of one and joins this one.
-    /// `elpis cluster status` lists the machines that wait on this network
+    /// Add a new appliance, using the join code on its screen
+    ///
+    /// The appliance leaves its single-node cluster and joins this one. `elpis cluster status` lists the
+    /// machines that are waiting on this network.
     Accept {
-        /// Its address, such as 10.0.0.7; add a colon and the port if it is not the usual cluster port
+        /// IP address of the appliance, such as 10.0.0.7, with :PORT if it does not use the default cluster
+        /// port
         address: String,
-        /// The six words on its screen
+        /// The six-word join code on its screen
         #[arg(required = true, num_args = 1..=6)]
         words: Vec<String>,
     },
-    /// Manage virtual addresses: one node holds each, and another takes over when that node is lost
+    /// Manage virtual IPs, which move to another node when their holder fails
     #[command(subcommand)]
     Address(AddressOrder),
-    /// Show how quickly silent nodes are given up, and how much room the machines leave. With a name: change the
-    /// profile while the cluster works; the node agents restart one after the other
+    /// Show or change the timing profile, which sets how quickly a node failure is detected
+    ///
+    /// A change does not interrupt monitoring; the node daemons restart one at a time.
     Profile {
         #[arg(value_parser = ["lan", "safe", "metro"])]
         profile: Option<String>,
     },
-    /// Show what each node does. With a node: choose its roles while the cluster works; it gives all other work away in
-    /// order. Refused where a role would be left without a node
+    /// Show or change the roles of nodes
+    ///
+    /// A node hands over the work of the roles that it loses. At least one node must keep each role.
     Roles {
-        /// Name or id of the node
+        /// Node name or ID
         #[arg(requires = "roles")]
         node: Option<String>,
-        /// What it is to have of data-server (takes agents' files and judges), network-server (runs checks) and console,
-        /// with commas between them; or all, or none. With no-database it keeps no copy of the database, as in
-        /// all,no-database, until it has the word database, or all
+        /// Comma-separated roles: data-server, network-server, console; or all, or none. Add no-database, as
+        /// in all,no-database, to stop the node's database replica; database or all starts it again
         #[arg(value_parser = known_roles)]
         roles: Option<String>,
     },
-    /// Let this node go on alone, as a new generation, when the majority of the nodes is lost for good. First shows
-    /// what would be given up; refused while a majority answers. See docs/lost-majority.md
+    /// Continue with this node alone after quorum is lost permanently
+    ///
+    /// Shows what would be lost first, and fails while a quorum is reachable. See
+    /// docs/how-to/recover-quorum.md.
     Recover(Recover),
     /// List the data server and network server of each node, with status, queue and lag
     Servers,
@@ -197,10 +204,10 @@ pub(crate) enum Cluster {
 
 #[derive(Args, Debug)]
 pub(crate) struct Recover {
-    /// The node that goes on: the one where you run this. It needs the most complete copy of the database
+    /// The surviving node, on which you run this command. It must have the most complete copy of the database
     #[arg(long, value_name = "NODE", required = true, value_delimiter = ',')]
     pub(crate) survivors: Vec<String>,
-    /// Names of the nodes that are powered off for good, instead of typing them when asked
+    /// Names of the nodes that are permanently powered off, to skip the confirmation prompt
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     pub(crate) confirm: Option<Vec<String>>,
 }
@@ -214,7 +221,7 @@ pub(crate) struct Init {
     pub(crate) database: Option<DatabaseArgs>,
 }
 
-/// A database and how to get in. No option takes a password: other users see command lines.
+/// Connection to an external database. No option takes a password, because other users can see command lines.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DatabaseArgs {
     /// mysql://HOST:PORT/NAME, or mysql://localhost/NAME?socket=/PATH
@@ -223,7 +230,7 @@ pub(crate) struct DatabaseArgs {
     /// Administration account; it needs CREATE USER, and all privileges on the database WITH GRANT OPTION
     #[arg(long = "database-user", value_name = "USER", default_value = "elpis")]
     pub(crate) user: String,
-    /// File with the account's password; "-" reads standard input, as does leaving the option out
+    /// Read the account's password from FILE; by default, or with "-", from standard input
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
 }
@@ -232,10 +239,10 @@ pub(crate) struct DatabaseArgs {
 pub(crate) struct Join {
     /// Cluster address of a member, as HOST:PORT
     pub(crate) address: String,
-    /// The six words that `elpis cluster add-node` printed
+    /// The six-word join code from `elpis cluster add-node`
     #[arg(required = true, num_args = 1..=6)]
     pub(crate) words: Vec<String>,
-    /// This node's name, to confirm that it loses its own agents, if it has any
+    /// This node's name, to confirm that its existing agents will be deleted
     #[arg(long, value_name = "NAME")]
     pub(crate) confirm: Option<String>,
 }
@@ -244,72 +251,74 @@ pub(crate) struct Join {
 pub(crate) enum Database {
     /// Create the schema, or upgrade it to this version
     Migrate(DatabaseArgs),
-    /// Show how large the database is, how quickly it grows, and how long the disks will do
+    /// Show the database's size, its growth and the time until the disks are full
     Show,
-    /// Make another node's copy the primary. Writes pause for a moment; nothing is lost
+    /// Promote another node's replica to primary. Writes pause briefly; no data is lost
     Switchover {
-        /// Name or id of the node
+        /// Node name or ID
         node: String,
     },
-    /// Make a node's copy the primary when other nodes are lost for good. Rows that it lacks are lost. See
-    /// docs/lost-primary.md
+    /// Force a replica to become the primary after other nodes are lost permanently
+    ///
+    /// Rows that the replica lacks are lost. See docs/how-to/recover-primary.md.
     Adopt(Adopt),
-    /// Set how long data is kept, in days; 0 means for ever. Without options: show the current values
+    /// Show or set data retention, in days; 0 means forever
     Keep(Keep),
-    /// Delete old samples and events of some modules before their time. First says how much that is, and asks
+    /// Delete old samples and events of selected modules before they expire. Shows the amount and asks for
+    /// confirmation
     Purge(Purge),
 }
 
 #[derive(Args, Debug)]
 #[group(id = "whose", required = true, multiple = true, args = ["agent", "group", "module_type"])]
 pub(crate) struct Purge {
-    /// Of this agent: its name, or id:12
+    /// Select the modules of this agent: its name, or id:12
     #[arg(long)]
     pub(crate) agent: Option<String>,
-    /// Of agents in this group
+    /// Select the modules of agents in this group
     #[arg(long)]
     pub(crate) group: Option<String>,
-    /// Of modules of this type, such as remote_icmp
+    /// Select modules of this type, such as remote_icmp
     #[arg(long = "type", value_name = "TYPE")]
     pub(crate) module_type: Option<String>,
-    /// What is older than so many days
+    /// Delete data older than this many days
     #[arg(long, value_name = "DAYS", value_parser = duration_in(Unit::Days, 1..=36_500))]
     pub(crate) older_than: u32,
-    /// Only say how much would go
+    /// Only show how much would be deleted
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Keep {
-    /// Numeric samples; they are removed by whole months
+    /// Retention of numeric samples, which are deleted in whole months
     #[arg(long, value_name = "DAYS", value_parser = duration_in(Unit::Days, 0..=36_500))]
     pub(crate) samples: Option<u32>,
-    /// Texts
+    /// Retention of text samples
     #[arg(long, value_name = "DAYS", value_parser = duration_in(Unit::Days, 0..=36_500))]
     pub(crate) texts: Option<u32>,
-    /// Events
+    /// Retention of events
     #[arg(long, value_name = "DAYS", value_parser = duration_in(Unit::Days, 0..=36_500))]
     pub(crate) events: Option<u32>,
-    /// Thin out numeric samples that are older: their lowest, highest and mean value stay; 0 = never
+    /// Downsample numeric samples older than this to their min, max and average; 0 = never
     #[arg(long, value_name = "DAYS", value_parser = duration_in(Unit::Days, 0..=36_500))]
     pub(crate) compact_after: Option<u32>,
-    /// Hours that these then stand for
+    /// Length of a downsampling interval
     #[arg(long, value_name = "HOURS", value_parser = duration_in(Unit::Hours, 1..=24))]
     pub(crate) compact_step: Option<u32>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Adopt {
-    /// Name or id of the node whose copy becomes the primary; `elpis cluster status` shows which has most
+    /// Name or ID of the node to promote; `elpis cluster status` shows which replica is the most complete
     pub(crate) node: String,
-    /// The lost nodes: the primary and all others that are away
+    /// The lost nodes: the primary and all other unreachable nodes
     #[arg(long, value_name = "NODE", required = true, value_delimiter = ',')]
     pub(crate) without: Vec<String>,
-    /// Name of the lost primary, instead of typing it when asked
+    /// Name of the lost primary, to skip the confirmation prompt
     #[arg(long, value_name = "NAME")]
     pub(crate) confirm: Option<String>,
 }

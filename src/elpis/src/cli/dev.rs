@@ -4,31 +4,31 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Dev {
-    /// Start the cluster in a folder, with its own database; creates the folder if necessary
+    /// Start a cluster with its own database in a directory, which is created if necessary
     Up(Up),
-    /// Stop everything
+    /// Stop the cluster
     Down,
-    /// Stop everything and delete the folder with all its contents
+    /// Stop the cluster and delete its directory
     Remove,
-    /// Kill all processes of a node at once (SIGKILL); `start` brings it back
+    /// Kill all processes of a node (SIGKILL); `start` restarts it
     Kill(NodeArg),
     /// Stop a node cleanly (SIGTERM)
     Stop(NodeArg),
     /// Make a node hang (SIGSTOP to all its processes)
     Pause(NodeArg),
-    /// Let a paused node continue
+    /// Resume a paused node
     Resume(NodeArg),
     /// Start a killed or stopped node
     Start(NodeArg),
     /// Show which processes are running
     Status,
-    /// Print addresses, folders and process ids as shell variables
+    /// Print addresses, directories and process IDs as shell variables
     Env,
-    /// Add checks, kill nodes, and show that the work moves and nothing runs twice
+    /// Add checks, kill nodes, and show that the work fails over and nothing runs twice
     Demo(Demo),
     /// Send this machine's CPU, memory, disk and load as an agent
     Feed(Feed),
-    /// The process that keeps the others running
+    /// Supervise the other processes of the cluster
     #[command(hide = true)]
     Supervise,
 }
@@ -41,26 +41,27 @@ pub(crate) struct Up {
     /// How long to wait for the cluster to be ready; copying a large database takes time
     #[arg(long, value_name = "DURATION", default_value_t = 120, value_parser = elpis_monitor::time::parse_duration)]
     pub(crate) within: u32,
-    /// Number of nodes; a running cluster grows to it. By default as many as the folder has, or 3 for a new one
+    /// Number of nodes; a running cluster grows to this size. By default the current number, or 3 for a new
+    /// cluster
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=15))]
     pub(crate) nodes: Option<u8>,
-    /// Use one MariaDB outside the nodes instead of a copy on each; only for a new cluster
+    /// Use one external MariaDB instead of a replica on each node; only for a new cluster
     #[arg(long)]
     pub(crate) one_database: bool,
-    /// Also send this machine's figures as an agent every 10 s (see `elpis dev feed`)
+    /// Also report this machine's metrics as an agent every 10 s (see `elpis dev feed`)
     #[arg(long)]
     pub(crate) feed: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Demo {
-    /// Number of TCP checks, each with an agent of its own
+    /// Number of TCP checks, each on its own agent
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub(crate) checks: u32,
-    /// Seconds between two runs of a check
+    /// Check interval in seconds
     #[arg(long, default_value_t = 5, value_parser = crate::operate::time::seconds_in(1..=300))]
     pub(crate) interval: u32,
-    /// Number of kills, in turn: the master, then the node of the database's primary (or another one)
+    /// Number of kills, alternating between the master and the database primary (or another node)
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) rounds: u32,
     /// Leave the cluster running afterwards
@@ -70,10 +71,10 @@ pub(crate) struct Demo {
 
 #[derive(Args, Debug)]
 pub(crate) struct Feed {
-    /// Seconds between two files
+    /// Report interval in seconds
     #[arg(long, default_value_t = 10, value_parser = crate::operate::time::seconds_in(1..=3_600))]
     pub(crate) interval: u32,
-    /// Send one file and return
+    /// Send one report and exit
     #[arg(long)]
     pub(crate) once: bool,
 }

@@ -1,44 +1,47 @@
-//! The history database.
+//! `elpis history`: the history database.
 
 use super::settings::{SetHistory, Settings, TestHistory};
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum History {
-    /// Move old samples, and events, out of the main database: to one that the nodes run, `elpis history set --here --days 30`, or
-    /// to a MariaDB of your own, for example
-    /// `elpis history set --url mysql://elpis@db2.example.org/history --password-file FILE --days 30`.
-    /// Makes its tables; later, changes single settings
+    /// Start archiving old samples and events, or change the archive settings
+    ///
+    /// To let the nodes run the history database: `elpis history set --here --days 30`
+    ///
+    /// To use an external MariaDB, in which Elpis creates the tables: `elpis history set --url
+    /// mysql://elpis@db2.example.org/history --password-file FILE --days 30`
     Set {
-        /// The nodes run it themselves: two of them keep a copy
+        /// Run the history database on the cluster's nodes, with two replicas
         #[arg(long, conflicts_with_all = ["url", "password", "same_host"])]
         here: bool,
         #[command(flatten)]
         settings: Settings<SetHistory>,
-        /// It may run on the machine of the main database
+        /// Allow the history database to be on the same host as the main database
         #[arg(long)]
         same_host: bool,
-        /// Name another one although samples lie in the one before; they are out of sight then
+        /// Switch to another history database although the current one has samples, which will no longer be
+        /// visible
         #[arg(long)]
         anew: bool,
-        /// Go on with the history database of another cluster, such as the one whose backup was restored here. That one
-        /// writes there no more
+        /// Take over the history database of another cluster, such as the one whose backup was restored here.
+        /// That cluster can no longer write to it
         #[arg(long)]
         take_over: bool,
     },
-    /// Say whether a history database can be used, and what its account lacks. Nothing is changed
+    /// Test the connection to a history database and list missing privileges. Nothing is changed
     Test {
         #[command(flatten)]
         settings: Settings<TestHistory>,
     },
     /// Stop archiving. Archived data stays visible, and data that is waiting to be archived stays in the main database
     Off {
-        /// Forget its address, too: samples there are out of sight
+        /// Also remove the database's URL, so that archived samples are no longer visible
         #[arg(long)]
         forget: bool,
     },
     /// Let retention delete data that was waiting to be archived when archiving stopped
     ReleaseHold,
-    /// Show whether it answers, and how far samples and events have moved
+    /// Show whether the history database is reachable, and the progress of archiving
     Status,
 }

@@ -1,4 +1,4 @@
-//! The hourly maintenance, also as crontabs of before call it.
+//! `elpis housekeeping`, and `pandora_db` for existing crontabs.
 
 use super::Scope;
 use clap::{Args, Parser, Subcommand};
@@ -6,26 +6,26 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Maintenance {
-    /// Run it now and wait for its end. Fails if it runs already
+    /// Run housekeeping now and wait until it finishes. Fails if it is already running
     Run(Maintain),
 }
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Maintain {
-    /// If it runs already, run it once more afterwards
+    /// If housekeeping is already running, run it again afterwards
     #[arg(long, short)]
     pub(crate) force: bool,
-    /// Leave old numbers as they are
+    /// Skip downsampling
     #[arg(long, short = 'p')]
     pub(crate) no_compaction: bool,
 }
 
-/// Run the hourly maintenance of Elpis now and wait for its end, for crontabs that call `pandora_db`. The same as `elpis
-/// maintenance run`. Elpis does it each hour by itself.
+/// Run Elpis's housekeeping now and wait until it finishes. Provided for crontabs that call `pandora_db`;
+/// equivalent to `elpis housekeeping run`. Elpis also runs housekeeping automatically every hour.
 #[derive(Debug, Parser)]
 #[command(name = "pandora_db", version)]
 pub(crate) struct PandoraDb {
-    /// Accepted and not read: the cluster knows its settings
+    /// Ignored: the cluster has its own settings
     #[arg(value_name = "CONF")]
     pub(crate) configuration: Option<PathBuf>,
     #[command(flatten)]

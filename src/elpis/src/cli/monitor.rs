@@ -1,4 +1,4 @@
-//! What is monitored: agents, modules, checks, events, the ledger.
+//! Commands for agents, modules, checks, groups, events, the audit log, jobs and the run history.
 
 use super::settings::{AddGroup, SetAgent, SetGeneral, SetGroup, SetModule, Settings};
 use clap::{Args, Subcommand};
@@ -10,16 +10,17 @@ pub(crate) enum Agent {
     List,
     /// Show an agent with its modules
     Show(OneAgent),
-    /// Add an agent that has sent no file yet
+    /// Add an agent before it sends its first report
     Add {
-        /// Its name, as its files will give it
+        /// Agent name, as its reports will state it
         name: String,
         #[command(flatten)]
         settings: Settings<SetAgent>,
     },
-    /// Change settings of agents. What you set here stays, whatever the agent's files say; `--interval file` gives it back
+    /// Change agent settings. They override the values in the agent's reports; `--interval file` removes the
+    /// override
     Set {
-        /// Name of the agent, or of many with *, such as "web-*"; id:12 for the agent with the id 12
+        /// Agent name, a pattern such as "web-*", or id:12
         agent: String,
         #[command(flatten)]
         settings: Settings<SetAgent>,
@@ -27,11 +28,11 @@ pub(crate) enum Agent {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Give an agent the checks that another one has
+    /// Copy the checks of one agent to another
     CopyChecks {
-        /// Agent that has them
+        /// Source agent
         from: String,
-        /// Agent that gets them
+        /// Destination agent
         to: String,
     },
     /// Delete an agent and its modules
@@ -44,19 +45,19 @@ pub(crate) enum Agent {
     },
 }
 
-/// An agent is meant by its name. A number is a name, too: the form for an id is its own.
+/// Selects one agent. A number is treated as a name; an ID is written as `id:12` or `--id 12`.
 #[derive(Args, Debug)]
 pub(crate) struct OneAgent {
-    /// Name of the agent, the name that the console shows, or id:12 for the agent with the id 12
+    /// Agent name, alias, or id:12
     #[arg(required_unless_present = "id")]
     pub(crate) agent: Option<String>,
-    /// Id of the agent
+    /// Agent ID
     #[arg(long, conflicts_with = "agent")]
     pub(crate) id: Option<u32>,
 }
 
 impl OneAgent {
-    /// As the API takes it.
+    /// Returns the agent's key as the API expects it.
     pub(crate) fn key(self) -> String {
         self.id.map_or_else(|| self.agent.unwrap_or_default(), |id| format!("id:{id}"))
     }
@@ -70,12 +71,12 @@ pub(crate) enum Module {
         #[arg(long)]
         agent: Option<String>,
     },
-    /// Show a module with its settings, as `elpis module set` takes them
+    /// Show a module with its settings, named as in `elpis module set`
     Show {
         #[arg(value_parser = id)]
         id: u64,
     },
-    /// List past values of a module with their times, the newest first
+    /// List a module's stored samples, newest first
     History {
         #[arg(value_parser = id)]
         id: u64,
@@ -88,28 +89,29 @@ pub(crate) enum Module {
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         limit: u32,
     },
-    /// Show the past of a module as its graph does: lowest value, mean and highest value of each part of the time
+    /// Show a module's time series as in its graph: min, average and max per interval
     Data {
         #[arg(value_parser = id)]
         id: u64,
-        /// Start time: an age such as 10m, "yesterday 22:00", "2026-11-25 10:00" (in the cluster's time zone) or Unix seconds; a day before the end if missing
+        /// Start time: an age such as 10m, "yesterday 22:00", "2026-11-25 10:00" (in the cluster's time zone)
+        /// or Unix seconds; by default one day before the end
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         from: Option<String>,
-        /// End time, in the same forms; now if missing
+        /// End time, in the same forms; by default now
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         to: Option<String>,
-        /// At most so many points. Real samples are shown when there are no more of them
+        /// Maximum number of points. If the range has no more samples than this, they are shown unaggregated
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5000))]
         points: u32,
     },
-    /// Change limits and other settings of modules and checks. Limits count at once, for the last value too
+    /// Change thresholds and other settings of modules. New thresholds also apply to the latest value
     Set {
-        /// Name of the module, or of many with *, such as "disk*"; id:12 for the module with the id 12
+        /// Module name, a pattern such as "disk*", or id:12
         module: String,
-        /// Only modules of this agent; * stands for anything
+        /// Only modules of this agent; * is a wildcard
         #[arg(long)]
         agent: Option<String>,
-        /// Change the modules of this name on all agents
+        /// Change the matching modules of all agents
         #[arg(long, conflicts_with = "agent")]
         all: bool,
         #[command(flatten)]
@@ -141,9 +143,9 @@ pub(crate) enum Check {
     List,
     /// Change settings of network checks, for example `elpis check set "ping *" --interval 60`
     Set {
-        /// Name of the check, or of many with *
+        /// Check name; * is a wildcard
         pattern: String,
-        /// Only checks of this agent; * stands for anything
+        /// Only checks of this agent; * is a wildcard
         #[arg(long)]
         agent: Option<String>,
         #[command(flatten)]
@@ -156,7 +158,7 @@ pub(crate) enum Check {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
-    /// List groups of agents
+    /// List agent groups
     List,
     /// Add a group
     Add {
@@ -170,7 +172,7 @@ pub(crate) enum Group {
         #[command(flatten)]
         settings: Settings<SetGroup>,
     },
-    /// Delete a group that is empty
+    /// Delete an empty group
     Delete { group: String },
 }
 
@@ -185,17 +187,18 @@ pub(crate) enum General {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// Write groups, agents, checks and limits as YAML, to a file or to standard output. Secrets are left out
+    /// Export groups, agents, checks and thresholds as YAML. Secrets are omitted
     Export {
-        /// Without it, or with "-", standard output
+        /// Output file; by default, or with "-", standard output
         file: Option<PathBuf>,
-        /// Only agents with this name; * stands for anything
+        /// Only agents with this name; * is a wildcard
         #[arg(long)]
         agent: Option<String>,
     },
-    /// Make what such a file describes. What it does not name stays; a second time it changes nothing
+    /// Create or update the objects in a YAML file. Other objects are not changed, and applying a file twice
+    /// has no further effect
     Apply {
-        /// "-" reads standard input
+        /// YAML file ("-" for standard input)
         file: PathBuf,
         /// Only show what would change
         #[arg(long)]
@@ -205,39 +208,41 @@ pub(crate) enum Config {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Audit {
-    /// List who changed what, the newest first
+    /// List audit log entries, newest first
     List {
-        /// Only of this user
+        /// Only entries of this user
         #[arg(long)]
         user: Option<String>,
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1_000))]
         limit: u32,
     },
-    /// Show what an order changed, with old and new values
+    /// Show an audit log entry with its old and new values
     Show { id: u64 },
-    /// Take a change of settings back, if nobody has changed them again
+    /// Undo a change of settings, unless they have been changed again since
     Undo { id: u64 },
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckAdd {
-    /// "ping HOST", "latency HOST", "tcp HOST:PORT", "udp HOST:PORT send TEXT" or "snmp HOST OID". After tcp and udp
-    /// you can add `send TEXT` and `expect REGEX`, after snmp the community. `packets N` after ping sets how many requests
-    /// may be lost before it is down (2), `retries N` after the others how often a failed connection or an unanswered
-    /// request is repeated (1). tcp-number, udp-text, snmp-rate and the like store the answer
+    /// "ping HOST", "latency HOST", "tcp HOST:PORT", "udp HOST:PORT send TEXT" or "snmp HOST OID"
+    ///
+    /// After tcp and udp you can add `send TEXT` and `expect REGEX`, and after snmp the community. After
+    /// ping, `packets N` sets how many requests may be lost before the host is down (default 2). After the
+    /// others, `retries N` sets how often a failed connection or request is retried (default 1). Variants
+    /// such as tcp-number, udp-text and snmp-rate store the response.
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     pub(crate) check: Option<String>,
-    /// Read many checks from a file, one on each line; "-" reads standard input
+    /// Read checks from FILE, one per line ("-" for standard input)
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
-    /// Agent that gets the module, by name or as id:12; created if it does not exist. By default the agent named after
-    /// the target
+    /// Agent for the check, by name or as id:12; created if necessary. By default an agent named after the
+    /// target
     #[arg(long)]
     pub(crate) agent: Option<String>,
     /// Name of the module
     #[arg(long, conflicts_with = "from")]
     pub(crate) name: Option<String>,
-    /// Time between two runs: 60, 5m
+    /// Check interval: 60, 5m
     #[arg(long, value_name = "DURATION", value_parser = crate::operate::time::seconds_in(1..=86_400))]
     pub(crate) interval: Option<u32>,
 }
@@ -249,29 +254,29 @@ pub(crate) enum Event {
         /// Only events of this agent: its name, or id:12
         #[arg(long)]
         agent: Option<String>,
-        /// Only those of this severity
+        /// Only events of this severity
         #[arg(long, value_parser = ["critical", "warning", "minor", "normal", "notice"])]
         severity: Option<String>,
-        /// Only those with this in their text
+        /// Only events that contain this text
         #[arg(long, value_name = "TEXT", default_value = "")]
         search: String,
-        /// Only those of changes of state, of alerts, of the cluster itself, or of agents
+        /// Only events of this type: state changes, alerts, cluster or agents
         #[arg(long, value_parser = ["states", "alerts", "cluster", "agents"])]
         kind: Option<String>,
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1_000))]
         limit: u32,
     },
-    /// Say how far you are with events
+    /// Set the status of events
     Mark {
         #[arg(required = true, value_parser = event_id)]
         ids: Vec<u64>,
         #[arg(long = "as", value_name = "STATE", value_parser = ["validated", "in_process", "new"], default_value = "validated")]
         state: String,
-        /// What others should know of them
+        /// Note for other operators
         #[arg(long, default_value = "")]
         note: String,
     },
-    /// Note something about an event
+    /// Add a note to an event
     Note {
         #[arg(value_parser = event_id)]
         id: u64,
@@ -281,7 +286,7 @@ pub(crate) enum Event {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ledger {
-    /// Count the check runs that were due, recorded, missed and recorded twice
+    /// Count the check runs that were scheduled, recorded, missed and recorded twice
     Check {
         /// Start time: an age such as 10m, "yesterday 22:00", "2026-11-25 10:00" (in the cluster's time zone) or Unix seconds; by default the start of the cluster
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
@@ -294,18 +299,18 @@ pub(crate) enum Ledger {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Job {
-    /// List jobs: which node has each, how its last run went, and when it runs next
+    /// List jobs with their node, last result and next run
     List,
-    /// Run a job now, on the node that has it. It begins within a few seconds
+    /// Run a job now on its assigned node. It starts within a few seconds
     Run { name: String },
 }
 
-/// `12`, or `id:12` as lists and other commands write it.
+/// Parses an ID, written as `12` or `id:12`.
 pub(super) fn id(typed: &str) -> Result<u64, String> {
     let number = typed.strip_prefix("id:").unwrap_or(typed);
-    number.parse().map_err(|_| "an id is a number; `elpis module list` shows them".to_owned())
+    number.parse().map_err(|_| "an ID is a number; see `elpis module list`".to_owned())
 }
 
 fn event_id(typed: &str) -> Result<u64, String> {
-    typed.parse().map_err(|_| "an id is a number; `elpis event list` shows them".to_owned())
+    typed.parse().map_err(|_| "an ID is a number; see `elpis event list`".to_owned())
 }

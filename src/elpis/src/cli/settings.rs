@@ -1,4 +1,4 @@
-//! Options for settings, made from the same table as the API and the pages.
+//! Command-line options for settings, generated from the same table as the API and the forms.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use elpis_console::operations::{Field, Operation, Place};
@@ -7,17 +7,17 @@ use elpis_monitor::setting::Typed;
 use std::io::Read;
 use std::path::PathBuf;
 
-/// What an operation changes, as options: `--critical 90..`.
+/// The settings of an operation as command-line options, such as `--critical 90..`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settings<O> {
-    /// By name, as typed.
+    /// The values as entered, by setting key.
     pub(crate) wanted: Wanted,
-    /// Files with values that no command line may show.
+    /// Files that contain secrets, which must not appear on a command line.
     pub(crate) files: Vec<(String, PathBuf)>,
     of: std::marker::PhantomData<O>,
 }
 
-/// The operation whose settings are taken.
+/// Marker type that names the operation whose settings become options.
 pub(crate) trait Of: Clone + Default + std::fmt::Debug {
     const OPERATION: &'static str;
 }
@@ -46,12 +46,12 @@ operations! {
 
 fn fields(operation: &str) -> Vec<Field> {
     let fields = Operation::named(operation).map(Operation::takes).unwrap_or_default();
-    // What nothing works without has an argument of its own.
+    // Required fields are declared as separate arguments.
     let is_setting = |field: &Field| matches!(field.place, Place::Body | Place::Settings) && !field.required;
     fields.into_iter().filter(is_setting).collect()
 }
 
-/// Whether the value is a document that people keep in a file.
+/// Whether the value is a document that is read from a file.
 fn is_file(field: &Field) -> bool {
     field.name == "ca_certificates"
 }
@@ -68,10 +68,10 @@ fn read_file(path: &str) -> Result<String, clap::Error> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// `values_in_a_row` as an option; a secret comes in a file.
+/// Returns the option name of a setting. The option of a secret takes a file.
 fn option(field: &Field) -> &'static str {
     let dashed = field.name.replace('_', "-");
-    // Once for each option of a process that soon ends.
+    // Leaking is harmless: it happens once per option in a short-lived process.
     if field.typed == Typed::Secret || is_file(field) {
         format!("{dashed}-file").leak()
     } else {
@@ -93,7 +93,7 @@ impl<O: Of> Args for Settings<O> {
                 Typed::Choice(_) => argument.value_name("WORD").help(field.help),
                 Typed::Secret => argument
                     .value_name("FILE")
-                    .help(format!("File with it; \"-\" reads standard input. {}", field.help)),
+                    .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
                 Typed::Text | Typed::Lines => {
                     argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
                 }

@@ -47,7 +47,10 @@ pub(crate) fn stop(layout: &Layout, node: &str) -> Result<()> {
         signal_all(&stage, Signal::SIGCONT)?;
         if !process::wait_gone(&stage, STOP) {
             signal_all(&stage, Signal::SIGKILL)?;
-            ensure!(process::wait_gone(&stage, STOP), "some processes of {node} are still running after SIGKILL");
+            ensure!(
+                process::wait_gone(&stage, STOP),
+                "some processes of {node} are still running after SIGKILL"
+            );
             output::line(&format!(
                 "{node}: some processes did not stop within {} s and were killed",
                 STOP.as_secs()
@@ -165,7 +168,11 @@ pub(crate) fn files_of(layout: &Layout, node: &str) -> Result<Vec<(PathBuf, Path
     let nodes = layout.ports()?.nodes;
     if !nodes.iter().any(|n| n.name == node) {
         let names: Vec<&str> = nodes.iter().map(|n| n.name.as_str()).collect();
-        bail!("node {node} does not exist in {}; available nodes: {}", layout.dir.display(), names.join(", "));
+        bail!(
+            "node {node} does not exist in {}; available nodes: {}",
+            layout.dir.display(),
+            names.join(", ")
+        );
     }
     let names = supervisor::processes().chain(supervisor::COPIES);
     Ok(names.map(|name| (layout.pid_file(node, name), layout.node(node))).collect())

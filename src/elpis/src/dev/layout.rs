@@ -103,7 +103,9 @@ impl Layout {
                     dir.display()
                 );
             }
-            Err(e) => return Err(e).with_context(|| format!("cannot create the symbolic link {}", root.display())),
+            Err(e) => {
+                return Err(e).with_context(|| format!("cannot create the symbolic link {}", root.display()));
+            }
         }
         Ok(Layout { dir, root })
     }
@@ -172,7 +174,11 @@ impl Layout {
         let ports: Ports =
             serde_json::from_str(&text).with_context(|| format!("cannot parse {}", path.display()))?;
         if ports.version != VERSION {
-            bail!("{} has format version {}, but only version {VERSION} is supported", path.display(), ports.version);
+            bail!(
+                "{} has format version {}, but only version {VERSION} is supported",
+                path.display(),
+                ports.version
+            );
         }
         Ok(ports)
     }

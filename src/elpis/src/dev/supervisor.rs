@@ -71,7 +71,9 @@ pub(crate) fn feed_pid_file(layout: &Layout) -> PathBuf {
 
 /// Runs the supervisor until it receives SIGTERM.
 pub(crate) async fn run(layout: Layout) -> Result<()> {
-    let Some(_lock) = lock(&layout)? else { bail!("another supervisor is already running in {}", layout.dir.display()) };
+    let Some(_lock) = lock(&layout)? else {
+        bail!("another supervisor is already running in {}", layout.dir.display())
+    };
     // Detach from the terminal, so that Ctrl-C reaches only the parent process.
     let _ = nix::unistd::setsid();
     let mut terminate = signal(SignalKind::terminate())?;
@@ -313,7 +315,9 @@ impl Keeper {
                     }
                     let _ = fs::remove_file(&self.pid_file);
                 }
-                Err(error) => tracing::warn!(program = %self.program.display(), %error, "cannot start a process"),
+                Err(error) => {
+                    tracing::warn!(program = %self.program.display(), %error, "cannot start a process")
+                }
             }
             if begin.elapsed() > LIVED || self.refused() {
                 pause = PAUSE;

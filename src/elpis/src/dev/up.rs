@@ -205,8 +205,11 @@ async fn init(layout: &Layout, node: &NodePorts) -> Result<()> {
 }
 
 async fn join(layout: &Layout, ports: &Ports, node: &NodePorts) -> Result<()> {
-    let member =
-        ports.nodes.iter().find(|n| layout.member_mark(&n.name).exists()).context("there is no cluster member to join through")?;
+    let member = ports
+        .nodes
+        .iter()
+        .find(|n| layout.member_mark(&n.name).exists())
+        .context("there is no cluster member to join through")?;
     let member = Cluster::of(layout.clone(), Some(member.name.clone()));
     let offer = patient(&member, Method::POST, "/v1/cluster/add-node", &json!({})).await?;
     let joiner = Cluster::of(layout.clone(), Some(node.name.clone()));

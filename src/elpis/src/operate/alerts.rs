@@ -21,7 +21,10 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
     match order {
         Alert::Setup { settings } => {
             let made = cluster.api(Method::POST, &path("setup"), Some(&change::wanted(&settings)?)).await?;
-            let text = format!("alerts will be sent to {}; `elpis alert test` sends a test notification", names(&made["ways"]));
+            let text = format!(
+                "alerts will be sent to {}; `elpis alert test` sends a test notification",
+                names(&made["ways"])
+            );
             done(scope, &made, &text);
         }
         Alert::Test { way, wait } => test(cluster, scope, way, wait).await?,
@@ -148,13 +151,20 @@ pub(super) async fn alert(cluster: &Cluster, scope: &Scope, order: Alert) -> Res
             done(
                 scope,
                 &response,
-                &format!("rule {rule} fired; `elpis alert notification list` shows the status of its \
-                 notifications"),
+                &format!(
+                    "rule {rule} fired; `elpis alert notification list` shows the status of its \
+                 notifications"
+                ),
             );
         }
         Alert::Who { module } => {
             let who = cluster.api(Method::GET, &format!("/api/v1/modules/{module}/who"), None).await?;
-            list(scope, &who, &["rule", "when", "way", "after_s"], "no recipients: no rule applies to this module");
+            list(
+                scope,
+                &who,
+                &["rule", "when", "way", "after_s"],
+                "no recipients: no rule applies to this module",
+            );
         }
     }
     Ok(())
@@ -203,7 +213,12 @@ async fn test(cluster: &Cluster, scope: &Scope, way: Option<String>, wait: u32) 
         }
         sleep(LOOK).await;
     };
-    list_in_full(scope, &json!(results), &["way", "state", "result"], "the test notification no longer exists");
+    list_in_full(
+        scope,
+        &json!(results),
+        &["way", "state", "result"],
+        "the test notification no longer exists",
+    );
     let arrived = results.iter().filter(|one| one["state"] == "sent").count();
     ensure!(
         arrived == results.len() && arrived > 0,

@@ -81,8 +81,10 @@ async fn carry_out(scope: &Scope, order: cli::Backup) -> Result<()> {
             let mut node = None;
             if Shelf::wants_key(&from) && opens.is_empty() {
                 let places = places(&Cluster::find(scope)?, scope)?;
-                let (_, folder) =
-                    places.into_iter().next().context("this machine has no node whose credentials could be used")?;
+                let (_, folder) = places
+                    .into_iter()
+                    .next()
+                    .context("this machine has no node whose credentials could be used")?;
                 as_owner(&folder, &[])?;
                 node = Some(folder);
             }
@@ -146,7 +148,9 @@ fn restore_point(text: &str, zone: &TimeZone) -> Result<Until> {
         "latest" => Until::Latest,
         _ => {
             let time = parse_time(text, jiff::Timestamp::now().as_second(), zone, Direction::Past);
-            Until::Second(time.map_err(|why| anyhow!("--until: {why}; use `latest` to restore all archived changes"))?)
+            Until::Second(
+                time.map_err(|why| anyhow!("--until: {why}; use `latest` to restore all archived changes"))?,
+            )
         }
     })
 }
@@ -413,7 +417,10 @@ async fn back_up(folder: &Path, to: &Shelf, verify: bool) -> Result<Entry> {
     if verify {
         let verified = backup::verify(&mut entry, &[own], folder).await.plain();
         verified.with_context(|| {
-            format!("backup {} was created, but verification failed, so it does not count as a backup", entry.id)
+            format!(
+                "backup {} was created, but verification failed, so it does not count as a backup",
+                entry.id
+            )
         })?;
     }
     Ok(entry)

@@ -26,7 +26,11 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Certif
                 None => json!({ "pem": read(&files)? }),
             };
             let shown = cluster.api(Method::POST, PATH, Some(&body)).await?;
-            said(scope, &shown, &format!("certificate installed; agents will see it within seconds\n{}", text(&shown)));
+            said(
+                scope,
+                &shown,
+                &format!("certificate installed; agents will see it within seconds\n{}", text(&shown)),
+            );
         }
         Some(Certificate::Kept) => {
             let all = cluster.api(Method::GET, "/api/v1/certificates", None).await?;
@@ -51,7 +55,10 @@ fn read(files: &[PathBuf]) -> Result<String> {
         let bytes = given::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         ensure!(bytes.len() <= given::LONGEST, "{} is larger than {} bytes", path.display(), given::LONGEST);
         let text = String::from_utf8(bytes).with_context(|| {
-            format!("{} is not in PEM format; convert a DER certificate with: openssl x509 -inform DER", path.display())
+            format!(
+                "{} is not in PEM format; convert a DER certificate with: openssl x509 -inform DER",
+                path.display()
+            )
         })?;
         all.push_str(&text);
         all.push('\n');
@@ -72,7 +79,11 @@ fn kept(all: &Value) -> String {
         vec![word("node"), names(one), ends, word("sha256")]
     };
     let rows: Vec<Vec<String>> = all.as_array().into_iter().flatten().map(row).collect();
-    output::table(&["node", "names", "ends", "sha256"], &rows, "no other certificates are stored in the database")
+    output::table(
+        &["node", "names", "ends", "sha256"],
+        &rows,
+        "no other certificates are stored in the database",
+    )
 }
 
 /// Formats the details of the active certificate.
@@ -80,8 +91,12 @@ fn text(shown: &Value) -> String {
     let word = |key: &str| shown[key].as_str().unwrap_or_default();
     let whose = if shown["given"] == true { "given" } else { "this machine's default certificate" };
     let ends = super::time::show(shown["ends"].as_i64().unwrap_or_default());
-    let mut text =
-        format!("{}: {whose}\nnames {}\nexpires {ends}\nSHA-256 {}\n", word("node"), names(shown), word("sha256"));
+    let mut text = format!(
+        "{}: {whose}\nnames {}\nexpires {ends}\nSHA-256 {}\n",
+        word("node"),
+        names(shown),
+        word("sha256")
+    );
     if !word("warning").is_empty() {
         let _ = writeln!(text, "{}", word("warning"));
     }

@@ -57,7 +57,10 @@ async fn init(cluster: &Cluster, scope: &Scope, init: Init) -> Result<()> {
     said(
         scope,
         &made,
-        &format!("cluster {} created with its first node; add more nodes with: elpis cluster add-node", init.name),
+        &format!(
+            "cluster {} created with its first node; add more nodes with: elpis cluster add-node",
+            init.name
+        ),
     );
     Ok(())
 }
@@ -90,7 +93,11 @@ async fn profile(cluster: &Cluster, scope: &Scope, profile: Option<String>) -> R
     };
     let done =
         cluster.node(Method::POST, "/v1/cluster/profile", Some(&json!({ "profile": profile }))).await?;
-    said(scope, &done, &format!("switching to profile {profile}; `elpis cluster profile` shows the progress"));
+    said(
+        scope,
+        &done,
+        &format!("switching to profile {profile}; `elpis cluster profile` shows the progress"),
+    );
     Ok(())
 }
 
@@ -116,7 +123,11 @@ async fn roles(cluster: &Cluster, scope: &Scope, order: Option<(String, String)>
 
 async fn database(cluster: &Cluster, scope: &Scope, to: &DatabaseArgs) -> Result<()> {
     let done = cluster.node(Method::POST, "/v1/cluster/database", Some(&named(to)?)).await?;
-    said(scope, &done, "database configured; `elpis cluster status` shows when its accounts have been created");
+    said(
+        scope,
+        &done,
+        "database configured; `elpis cluster status` shows when its accounts have been created",
+    );
     Ok(())
 }
 
@@ -155,15 +166,21 @@ async fn accept(cluster: &Cluster, scope: &Scope, address: &str, words: &str) ->
                 return Ok(());
             }
         }
-        ensure!(begin.elapsed() < ACCEPT, "the machine has not joined after {} s; check its screen", ACCEPT.as_secs());
+        ensure!(
+            begin.elapsed() < ACCEPT,
+            "the machine has not joined after {} s; check its screen",
+            ACCEPT.as_secs()
+        );
         sleep(LOOK * 5).await;
     }
 }
 
 async fn replace(cluster: &Cluster, scope: &Scope, node: &str) -> Result<()> {
     let offer = cluster.node(Method::POST, "/v1/node/replace", Some(&json!({ "node": node }))).await?;
-    let meaning = format!("the node that uses this join code replaces {node} and takes its name; the code is valid for a \
-     limited time");
+    let meaning = format!(
+        "the node that uses this join code replaces {node} and takes its name; the code is valid for a \
+     limited time"
+    );
     said(scope, &offer, &invitation(&offer, &meaning));
     Ok(())
 }
@@ -248,7 +265,11 @@ pub(super) async fn node(cluster: &Cluster, scope: &Scope, order: NodeOrder) -> 
 /// Requests a switchover without waiting for it. The cluster status shows the result.
 pub(super) async fn switchover(cluster: &Cluster, scope: &Scope, node: &str) -> Result<()> {
     let done = cluster.node(Method::POST, "/v1/database/switchover", Some(&json!({ "node": node }))).await?;
-    said(scope, &done, &format!("{node} is becoming the primary database; `elpis cluster status` shows the progress"));
+    said(
+        scope,
+        &done,
+        &format!("{node} is becoming the primary database; `elpis cluster status` shows the progress"),
+    );
     Ok(())
 }
 

@@ -48,7 +48,9 @@ fn text(facts: &Value) -> String {
     let mut text = format!("{} in {}\n", bytes(&all.into()), output::cell(facts, "server"));
     let samples = &facts["samples"];
     text.push_str(&match samples["rows_a_day"].as_f64() {
-        Some(rows) => format!("numeric data grows by {rows} rows per day, {}", bytes(&samples["bytes_a_day"])),
+        Some(rows) => {
+            format!("numeric data grows by {rows} rows per day, {}", bytes(&samples["bytes_a_day"]))
+        }
         None => "the growth of numeric data will be known after one day".to_owned(),
     });
     if let Some(saved) = samples["saved"].as_f64() {
@@ -59,9 +61,8 @@ fn text(facts: &Value) -> String {
         text.push_str(&format!("the oldest month will be deleted at {}\n", time::show(at)));
     }
     for disk in facts["disks"].as_array().into_iter().flatten() {
-        let lasts = disk["days_left"]
-            .as_i64()
-            .map_or_else(String::new, |days| format!(", {days} days until full"));
+        let lasts =
+            disk["days_left"].as_i64().map_or_else(String::new, |days| format!(", {days} days until full"));
         text.push_str(&format!(
             "{}: {} free{lasts}\n",
             output::cell(disk, "node"),

@@ -109,9 +109,7 @@ fn tested(scope: &Scope, look: &Value) -> Result<()> {
 /// Formats the status of the history database.
 fn said(status: &Value) -> Vec<String> {
     if status["configured"] != true {
-        return vec![
-            "no history database is configured; see `elpis history set --help`".to_owned(),
-        ];
+        return vec!["no history database is configured; see `elpis history set --help`".to_owned()];
     }
     let mut lines = vec![format!(
         "{}: {}",
@@ -202,7 +200,11 @@ mod tests {
             status["nodes"] = nodes;
             assert_eq!(super::said(&status)[0], said);
         }
-        assert!(lines[1].starts_with("samples are no longer archived") && lines[2].contains("are only in the history database"), "{lines:?}");
+        assert!(
+            lines[1].starts_with("samples are no longer archived")
+                && lines[2].contains("are only in the history database"),
+            "{lines:?}"
+        );
         assert!(!is_away(&status, "values", None), "reachability is unknown");
         status["reachable"] = false.into();
         assert!(is_away(&status, "values", None) && !is_away(&status, "values", Some(86_400)));

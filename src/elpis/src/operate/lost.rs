@@ -79,7 +79,10 @@ impl GiveUp {
         let text = format!("{}\n{}", output::cell(&choice, "text"), status::positions(&choice["positions"]));
         let question = match self {
             GiveUp::Adopt { .. } => {
-                format!("type the name of the lost primary ({}) to continue: ", output::cell(&choice, "primary"))
+                format!(
+                    "type the name of the lost primary ({}) to continue: ",
+                    output::cell(&choice, "primary")
+                )
             }
             GiveUp::Recover { .. } => {
                 let gone = choice["gone"].as_array().into_iter().flatten().filter_map(Value::as_str);

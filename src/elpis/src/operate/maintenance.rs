@@ -56,7 +56,10 @@ pub(super) async fn ended(cluster: &Cluster, names: &[&str]) -> Result<Vec<Value
             );
         }
         if begin.elapsed() > END {
-            bail!("the job is still running after {} h; `elpis job list` shows its status", END.as_secs() / 3600);
+            bail!(
+                "the job is still running after {} h; `elpis job list` shows its status",
+                END.as_secs() / 3600
+            );
         }
         sleep(LOOK).await;
     }

@@ -428,9 +428,10 @@ pub(super) async fn ledger(cluster: &Cluster, scope: &Scope, order: Ledger) -> R
     } else {
         output::print(&ledger_text(&report));
     }
-    let twice =
-        report["recorded_twice"].as_u64().context("the API returned no run history; make sure that the command and the cluster have the same \
-         version")?;
+    let twice = report["recorded_twice"].as_u64().context(
+        "the API returned no run history; make sure that the command and the cluster have the same \
+         version",
+    )?;
     Ok(if twice == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -39,7 +39,11 @@ pub(super) async fn user(cluster: &Cluster, scope: &Scope, order: User) -> Resul
             let path = format!("/api/v1/users/{}/password", encoded(&name));
             let said = cluster.api(Method::POST, &path, Some(&body)).await?;
             let password = said["password"].as_str().unwrap_or("from the file");
-            done(scope, &said, &format!("user {name} now has the password {password}; all their sessions have ended"));
+            done(
+                scope,
+                &said,
+                &format!("user {name} now has the password {password}; all their sessions have ended"),
+            );
         }
     }
     Ok(())

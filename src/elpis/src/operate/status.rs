@@ -92,8 +92,10 @@ fn waiting(seen: &Value) -> String {
              code on its screen\n"
         ));
         if one["live"] == true {
-            text.push_str("  it is running from the install media and loses all data on reboot; install it first by \
-             pressing i on its screen\n");
+            text.push_str(
+                "  it is running from the install media and loses all data on reboot; install it first by \
+             pressing i on its screen\n",
+            );
         }
     }
     let accept = &seen["accept"];
@@ -173,9 +175,14 @@ fn majority(line: &Value) -> String {
     match line["command"].as_str().filter(|command| !command.is_empty()) {
         Some(command) => {
             let on = cell(line, "on");
-            text.push_str(&format!("  if the missing nodes are permanently lost, run on {on}: {}\n", safe(command)));
+            text.push_str(&format!(
+                "  if the missing nodes are permanently lost, run on {on}: {}\n",
+                safe(command)
+            ));
         }
-        None => text.push_str("  start the missing nodes; a command to recover without them appears after 2 minutes\n"),
+        None => text.push_str(
+            "  start the missing nodes; a command to recover without them appears after 2 minutes\n",
+        ),
     }
     text
 }
@@ -207,8 +214,12 @@ fn waits(waits: &Value) -> String {
     let mut text = format!("NO PRIMARY{}: {}\n", since.unwrap_or_default(), cell(waits, "text"));
     text.push_str(&positions(&waits["positions"]));
     match waits["command"].as_str().filter(|command| !command.is_empty()) {
-        Some(command) => text.push_str(&format!("  if the missing nodes are permanently lost, run: {}\n", safe(command))),
-        None => text.push_str("  start the missing nodes; a command to recover without them appears after 2 minutes\n"),
+        Some(command) => {
+            text.push_str(&format!("  if the missing nodes are permanently lost, run: {}\n", safe(command)))
+        }
+        None => text.push_str(
+            "  start the missing nodes; a command to recover without them appears after 2 minutes\n",
+        ),
     }
     text
 }
@@ -438,7 +449,10 @@ mod tests {
         assert!(text.contains("cluster dev  master n1  term 3"), "{text}");
         assert!(text.contains("data-server hung"), "{text}");
         assert!(text.contains("6 of 9 database accounts created"), "{text}");
-        assert!(text.contains("wren at 10.0.0.7:7946 is waiting") && text.contains("install it first"), "{text}");
+        assert!(
+            text.contains("wren at 10.0.0.7:7946 is waiting") && text.contains("install it first"),
+            "{text}"
+        );
         assert!(text.contains("n2           2025-11-25 10:00:00 UTC  900"), "{text}");
         assert!(!text.contains('\u{1b}'));
         assert!(text.contains("4096    1024 "), "{text}");

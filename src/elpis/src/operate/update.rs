@@ -32,7 +32,11 @@ pub(super) async fn order(cluster: &Cluster, scope: &Scope, order: Option<Update
         Some(Update::Start { with_pause, watch }) => {
             let body = json!({ "with_pause": with_pause, "watch_s": watch });
             let plan = cluster.node(Method::POST, "/v1/update/start", Some(&body)).await?;
-            said(scope, &plan, &format!("{}\nupdate started; `elpis update` shows the progress", plan_text(&plan)));
+            said(
+                scope,
+                &plan,
+                &format!("{}\nupdate started; `elpis update` shows the progress", plan_text(&plan)),
+            );
             Ok(())
         }
         Some(Update::Stop) => {
@@ -144,7 +148,11 @@ async fn take(cluster: &Cluster, scope: &Scope, image: &str) -> Result<()> {
         match done {
             Ok(taken) => {
                 let version = taken["version"].as_str().unwrap_or("?");
-                said(scope, &taken, &format!("version {version} uploaded to this node; next: elpis update start"));
+                said(
+                    scope,
+                    &taken,
+                    &format!("version {version} uploaded to this node; next: elpis update start"),
+                );
                 return Ok(());
             }
             // The next node may be reachable.

@@ -127,8 +127,10 @@ fn refuse_tags(text: &str) -> Result<()> {
         if event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()) {
             let number = span.tag_start().unwrap_or(span.start).line();
             let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default().trim();
-            bail!("line {number}: `{line}`: YAML treats a value that starts with ! as a tag, so put it in \
-             quotes: '!10..20'");
+            bail!(
+                "line {number}: `{line}`: YAML treats a value that starts with ! as a tag, so put it in \
+             quotes: '!10..20'"
+            );
         }
     }
     Ok(())

@@ -39,7 +39,8 @@ pub fn calendar(typed: &str) -> Result<Vec<SpecialDay>, String> {
 }
 
 fn entry(typed: &str) -> Result<SpecialDay, String> {
-    let odd = || format!("{typed:?} is not a date followed by a weekday; use 12-25 sunday or 2027-05-17 sunday");
+    let odd =
+        || format!("{typed:?} is not a date followed by a weekday; use 12-25 sunday or 2027-05-17 sunday");
     let (when, day) = typed.split_once(char::is_whitespace).ok_or_else(odd)?;
     let numbers: Option<Vec<i16>> = when.split('-').map(|part| part.parse().ok()).collect();
     let (year, month, day_of_month) = match numbers.as_deref() {

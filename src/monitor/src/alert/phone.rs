@@ -42,8 +42,7 @@ impl Phones {
     }
 
     fn read(text: &str) -> Result<Phones, String> {
-        let odd =
-            "the SMS gateway is missing; use sms: NUMBER via COMMAND, or sms: NUMBER via \
+        let odd = "the SMS gateway is missing; use sms: NUMBER via COMMAND, or sms: NUMBER via \
              https://HOST/PATH";
         let (numbers, by) = text.split_once(" via ").ok_or(odd)?;
         let numbers = numbers.split(',').map(number).collect::<Result<Vec<_>, _>>()?;

@@ -42,7 +42,9 @@ impl Program {
         }
         let arguments: Vec<String> = arguments.collect();
         match arguments.len() {
-            some if some > ARGUMENTS => Err(format!("too many arguments ({some}); the maximum is {ARGUMENTS}")),
+            some if some > ARGUMENTS => {
+                Err(format!("too many arguments ({some}); the maximum is {ARGUMENTS}"))
+            }
             _ => Ok(Program { name, arguments }),
         }
     }

@@ -93,7 +93,9 @@ impl TrapUser {
     /// Parses a user name and the URL's query string.
     fn typed(name: &str, options: &str) -> Result<TrapUser, String> {
         if name.contains(':') {
-            return Err("the URL must not contain a password; set the password as the channel's key".to_owned());
+            return Err(
+                "the URL must not contain a password; set the password as the channel's key".to_owned()
+            );
         }
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         if name.is_empty() || name.len() > 32 || !name.chars().all(is_plain) {
@@ -120,7 +122,10 @@ impl TrapUser {
         }
         let hash = hash.ok_or("auth must be one of md5, sha, sha224, sha256, sha384 or sha512")?;
         if cipher.is_some_and(|(_, least)| hash < least) {
-            return Err("aes192 requires auth=sha224 or stronger, and aes256 requires auth=sha256 or stronger".to_owned());
+            return Err(
+                "aes192 requires auth=sha224 or stronger, and aes256 requires auth=sha256 or stronger"
+                    .to_owned(),
+            );
         }
         Ok(TrapUser { name: name.to_owned(), hash, cipher: cipher.map(|(cipher, _)| cipher) })
     }

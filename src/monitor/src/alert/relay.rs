@@ -43,7 +43,11 @@ impl Relay {
             })
         };
         let list = entries.enumerate().map(parse).collect::<Result<Vec<_>, _>>()?;
-        if list.len() > MOST { Err(format!("too many SMTP servers; the maximum is {MOST}")) } else { Ok(list) }
+        if list.len() > MOST {
+            Err(format!("too many SMTP servers; the maximum is {MOST}"))
+        } else {
+            Ok(list)
+        }
     }
 
     fn parse(text: &str) -> Option<Relay> {

@@ -47,7 +47,8 @@ impl Rota {
         // Find the first colon that is not part of a time.
         let rest = &to[word.len()..];
         let is_end = |(at, _): &(usize, &str)| !rest[at + 1..].starts_with(|c: char| c.is_ascii_digit());
-        let odd = || format!("a member is missing in {to:?}; use weekly: Kim, Robin, or daily 09:00: Kim, Robin");
+        let odd =
+            || format!("a member is missing in {to:?}; use weekly: Kim, Robin, or daily 09:00: Kim, Robin");
         let Some((end, _)) = rest.match_indices(':').find(is_end) else { return Some(Err(odd())) };
         let (time, names) = (rest[..end].trim().trim_start_matches("at "), &rest[end + 1..]);
         let at_s = if time.is_empty() { Ok(0) } else { parse_time(time) };

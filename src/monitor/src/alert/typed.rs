@@ -68,7 +68,8 @@ pub fn tells_typed(typed: &str) -> Result<Vec<(String, Tell)>, String> {
     let one = |text: &str| {
         let number = |text: &str| {
             let number = text.trim().parse::<u32>();
-            number.map_err(|_| format!("{text:?} is not a notification number; use the format Kim from 2 to 5"))
+            number
+                .map_err(|_| format!("{text:?} is not a notification number; use the format Kim from 2 to 5"))
         };
         let mut tell = Tell::default();
         let mut name = text.trim();

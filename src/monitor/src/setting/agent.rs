@@ -192,8 +192,9 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
         },
         set: |a, typed| {
             let found = MODES.iter().find(|(word, _)| *word == typed.trim());
-            let (_, mode) =
-                found.ok_or_else(|| format!("{typed:?} is not a valid mode; use learning, fixed or auto-disable"))?;
+            let (_, mode) = found.ok_or_else(|| {
+                format!("{typed:?} is not a valid mode; use learning, fixed or auto-disable")
+            })?;
             a.agent.mode = *mode;
             Ok(())
         },
@@ -310,8 +311,9 @@ pub static AGENT: &[Setting<AgentSettings>] = &[
 fn set_fields(agent: &mut AgentSettings, typed: &str) -> Result<(), String> {
     let mut fields = Vec::new();
     for text in typed.split(['\n', ';']).map(str::trim).filter(|text| !text.is_empty()) {
-        let (name, value) =
-            text.split_once(':').ok_or_else(|| format!("{text:?} has no colon; use the format \"Rack: 12\""))?;
+        let (name, value) = text
+            .split_once(':')
+            .ok_or_else(|| format!("{text:?} has no colon; use the format \"Rack: 12\""))?;
         fields.push((line(name, 100)?, line(value, 1000)?));
     }
     if fields.len() > MOST {

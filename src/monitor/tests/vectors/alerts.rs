@@ -79,7 +79,9 @@ impl Alerts {
                 match action.int("module_action_threshold", 0) {
                     0 => {}
                     seconds if alerts.len() == 1 => _ = alerting.min_intervals.insert(way, seconds),
-                    _ => return Err("a channel must have the same minimum interval for all alerts".to_owned()),
+                    _ => {
+                        return Err("a channel must have the same minimum interval for all alerts".to_owned());
+                    }
                 }
             }
             alerting.rules.push(rule);

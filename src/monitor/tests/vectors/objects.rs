@@ -61,8 +61,7 @@ pub(super) fn module(input: &Input<'_>) -> Result<Module, String> {
         percentage: input.flag(&format!("percentage_{word}")),
     };
     let type_name = input.text("type");
-    let module_type =
-        ModuleType::from_name(&type_name).ok_or(format!("unknown module type {type_name}"))?;
+    let module_type = ModuleType::from_name(&type_name).ok_or(format!("unknown module type {type_name}"))?;
     let disabled_events = match input.json("disabled_types_event") {
         Json::String(text) => serde_json::from_str(text).map_err(|error| error.to_string())?,
         other => other.clone(),
@@ -150,7 +149,9 @@ fn condition(input: &Input<'_>) -> Result<Condition, String> {
 fn second(time: &str) -> Result<u32, String> {
     let parts = time.split(':').filter(|part| !part.is_empty()).zip([3600, 60, 1]);
     parts
-        .map(|(part, seconds)| Ok(part.parse::<u32>().map_err(|_| format!("{time} is not a valid time"))? * seconds))
+        .map(|(part, seconds)| {
+            Ok(part.parse::<u32>().map_err(|_| format!("{time} is not a valid time"))? * seconds)
+        })
         .sum()
 }
 

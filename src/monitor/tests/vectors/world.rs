@@ -60,10 +60,7 @@ impl Estate {
     /// Returns the index of the agent that a key names, or of the first agent if the key is missing.
     fn agent_in(&self, input: &Input<'_>, key: &str) -> Result<usize, String> {
         let Some(name) = input.optional_text(key) else { return Ok(0) };
-        self.agents
-            .iter()
-            .position(|agent| agent.name == name)
-            .ok_or(format!("unknown agent {name}"))
+        self.agents.iter().position(|agent| agent.name == name).ok_or(format!("unknown agent {name}"))
     }
 
     pub(super) fn module_named(&self, name: &str) -> Result<usize, String> {

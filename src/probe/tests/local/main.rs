@@ -79,7 +79,10 @@ async fn tcp_booleans_walk_the_pairs_and_stop_as_soon_as_the_text_is_in() {
         let result = prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await;
         assert_eq!(result.outcome, Outcome::Data(wanted.into()), "{send} {expect}");
     }
-    assert!(start.elapsed() < Duration::from_secs(2), "the server never closes the connection, so the probe must stop when the expected text arrives");
+    assert!(
+        start.elapsed() < Duration::from_secs(2),
+        "the server never closes the connection, so the probe must stop when the expected text arrives"
+    );
     let check = Check { port: at.port(), expect: "nothing".into(), timeout_s: 1, ..Check::default() };
     let result = prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await;
     assert_eq!(result.outcome, Outcome::Data("0".into()));

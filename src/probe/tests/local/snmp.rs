@@ -125,7 +125,10 @@ async fn run(prober: &Prober, kind_name: &str, checks: &[Check]) -> Vec<ProbeRes
     futures_util::future::join_all(groups.into_iter().map(async |group| {
         let questions: Vec<_> = group.iter().map(|(_, check)| question(check)).collect();
         let give = |at: usize, result| {
-            assert!(results.lock().unwrap().insert(group[at].0, result).is_none(), "a check produced more than one result");
+            assert!(
+                results.lock().unwrap().insert(group[at].0, result).is_none(),
+                "a check produced more than one result"
+            );
         };
         prober.run_together(&questions, give).await;
     }))

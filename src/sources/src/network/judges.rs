@@ -85,7 +85,11 @@ impl Judges {
         match &heard {
             Heard::Met => {
                 if let Some((since, _)) = one.away.take() {
-                    tracing::info!(node, away_ms = since.elapsed().as_millis(), "connected to the data server");
+                    tracing::info!(
+                        node,
+                        away_ms = since.elapsed().as_millis(),
+                        "connected to the data server"
+                    );
                 }
             }
             Heard::Lost(why) => {

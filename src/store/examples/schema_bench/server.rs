@@ -98,7 +98,11 @@ fn spawn(dir: &std::path::Path) -> Child {
         .unwrap();
     let begin = Instant::now();
     while std::os::unix::net::UnixStream::connect(dir.join("s")).is_err() {
-        assert!(begin.elapsed() < Duration::from_secs(60), "mariadbd did not start; see the log in {}", dir.display());
+        assert!(
+            begin.elapsed() < Duration::from_secs(60),
+            "mariadbd did not start; see the log in {}",
+            dir.display()
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
     child

@@ -16,9 +16,7 @@ pub enum AccessError {
     )]
     Denied(String),
     /// The admin account lacks a required privilege.
-    #[error(
-        "the admin account {account} lacks {what}; run this as the database administrator: {mend};"
-    )]
+    #[error("the admin account {account} lacks {what}; run this as the database administrator: {mend};")]
     Lacks {
         /// The account, as `user@host`.
         account: String,

@@ -121,7 +121,9 @@ pub(super) async fn set(
         .map(|row| columns::agent(&mut Reader::new(row)).map(|(agent, _)| agent))
         .collect::<Result<_, _>>()?;
     if let ([only], true) = (changes, stand.is_empty()) {
-        return Err(StoreError::NotFound(format!("agent {}; `elpis agent list` lists all agents", only.id)).into());
+        return Err(
+            StoreError::NotFound(format!("agent {}; `elpis agent list` lists all agents", only.id)).into()
+        );
     }
     let groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
     let groups: HashMap<u32, String> = groups.into_iter().collect();

@@ -183,7 +183,8 @@ impl Command for RunCheck {
         let module = self.0;
         let stands = standing(c, module).await?;
         if stands.kind != u16::from(ServerKind::Network.number()) {
-            let text = format!("module {module} is not a network check: its agent reports it on its own schedule");
+            let text =
+                format!("module {module} is not a network check: its agent reports it on its own schedule");
             return Err(StoreError::Invalid(text).into());
         }
         // Every writer locks the agent's row before the rows of its modules.

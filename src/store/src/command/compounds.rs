@@ -32,7 +32,13 @@ pub(super) const ELEMENTS: Bulk = Bulk {
 
 /// Settings of compound alerts.
 pub static COMPOUND: &[Setting<Compound>] = &[
-    setting!("agent", "Agent", ..=255, "The agent that the compound alert belongs to; it cannot be changed later", |c| c.agent),
+    setting!(
+        "agent",
+        "Agent",
+        ..=255,
+        "The agent that the compound alert belongs to; it cannot be changed later",
+        |c| c.agent
+    ),
     setting!(
         "when",
         "Condition",
@@ -154,8 +160,11 @@ async fn module_named(c: &mut MySqlConnection, own: AgentId, named: &Named) -> R
     let found = modules.iter().find(|(_, name)| plain_name(name) == plain_name(&named.module));
     found.map(|(id, _)| ModuleId(*id)).ok_or_else(|| {
         let of = if named.agent.is_empty() { "the alert's agent" } else { &named.agent };
-        StoreError::NotFound(format!("module {:?} on {of}; `elpis module list` lists all modules", named.module))
-            .into()
+        StoreError::NotFound(format!(
+            "module {:?} on {of}; `elpis module list` lists all modules",
+            named.module
+        ))
+        .into()
     })
 }
 
@@ -187,7 +196,10 @@ impl Command for DeleteCompound {
         let all = compounds(c).await?;
         let found = all.iter().find(|one| plain_name(&one.name) == plain_name(&self.0));
         let found = found.ok_or_else(|| {
-            StoreError::NotFound(format!("compound alert {:?}; `elpis alert compound list` lists them", self.0))
+            StoreError::NotFound(format!(
+                "compound alert {:?}; `elpis alert compound list` lists them",
+                self.0
+            ))
         })?;
         DeleteModule(found.module).apply(c, now).await?;
         sqlx::query(DROP_COMPOUNDS).execute(&mut *c).await?;

@@ -278,5 +278,7 @@ pub(super) async fn set(c: &mut MySqlConnection, wanted: &Wanted) -> Result<Opti
     {
         (*before, *after) = (validate::describe_certificates(before), validate::describe_certificates(after));
     }
-    Ok(Some(Touched::new(Act::Changed, "settings", 0, "of notification delivery").with(ways::public(changed))))
+    Ok(Some(
+        Touched::new(Act::Changed, "settings", 0, "of notification delivery").with(ways::public(changed)),
+    ))
 }

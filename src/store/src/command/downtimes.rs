@@ -63,13 +63,19 @@ impl Command for AddDowntime {
             }
         }
         if [&self.modules, &self.agents, &self.group].iter().all(|text| text.trim().is_empty()) {
-            return no("specify the agent, module or group that the downtime applies to; * matches all agents".to_owned());
+            return no(
+                "specify the agent, module or group that the downtime applies to; * matches all agents"
+                    .to_owned(),
+            );
         }
         if !(60..=LONGEST_S).contains(&self.length_s) {
             return no("a downtime must last at least a minute and at most a year".to_owned());
         }
         if !self.cron.is_empty() && Crontab::from_stored(&self.cron).is_none() {
-            return no(format!("{:?} is not a valid cron pattern; for example, \"0 2 * * 6\" means Saturdays at 02:00", self.cron));
+            return no(format!(
+                "{:?} is not a valid cron pattern; for example, \"0 2 * * 6\" means Saturdays at 02:00",
+                self.cron
+            ));
         }
         if self.cron.len() > MAX_PATTERN_LEN {
             return no(format!(

@@ -258,7 +258,9 @@ pub static GENERAL: &[Setting<General>] = &[
         |g, typed| {
             let key = line(typed, 2000)?;
             if !key.is_empty() && !key.split_whitespace().any(|word| word.starts_with("AAAA")) {
-                return Err(format!("{typed:?} is not a valid host key; `ssh-keyscan HOST` prints the server's keys"));
+                return Err(format!(
+                    "{typed:?} is not a valid host key; `ssh-keyscan HOST` prints the server's keys"
+                ));
             }
             g.backups.sftp_host_key = key;
         }
@@ -328,10 +330,10 @@ fn is_bucket(text: &str) -> Result<(), String> {
     match folder.trim_end_matches('/') {
         "" => Ok(()),
         folder if folder.split('/').all(is_folder) => Ok(()),
-        folder => {
-            Err(format!("{folder:?} is not a valid folder in a bucket: use letters, digits and -_. separated by \
-             single slashes"))
-        }
+        folder => Err(format!(
+            "{folder:?} is not a valid folder in a bucket: use letters, digits and -_. separated by \
+             single slashes"
+        )),
     }
 }
 
@@ -365,9 +367,8 @@ fn private_key(typed: &str) -> Result<String, String> {
             let lines: Vec<String> = body.chunks(width).map(|line| line.iter().collect()).collect();
             Ok(format!("-----{begin}-----\n{}\n-----{end}-----\n", lines.join("\n")))
         }
-        _ => {
-            Err("this is not a private key: it must begin with -----BEGIN and end with PRIVATE KEY-----".to_owned())
-        }
+        _ => Err("this is not a private key: it must begin with -----BEGIN and end with PRIVATE KEY-----"
+            .to_owned()),
     }
 }
 

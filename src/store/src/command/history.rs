@@ -397,7 +397,10 @@ mod tests {
         let suits = |keep, text_keep, history: &History| {
             HistoryKeep { keep, text_keep, event_keep: 0 }.suits(history)
         };
-        assert!([0, 33].into_iter().all(|keep| suits(keep, 1, &history).is_ok()), "text samples are not archived");
+        assert!(
+            [0, 33].into_iter().all(|keep| suits(keep, 1, &history).is_ok()),
+            "text samples are not archived"
+        );
         for keep in [1, 20, 32] {
             let why = suits(keep, 0, &history).unwrap_err();
             assert!(why.starts_with("keep: ") && why.contains("use more than 32"), "{why}");

@@ -86,13 +86,14 @@ impl Command for TakeByLink {
     const DOING: &'static str = "acknowledging through a notification link";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<String>, Stop> {
-        let (user, problems) = linked(c, &self.token)
-            .await?
-            .ok_or_else(|| StoreError::NotFound("such link: it was already used or has expired".to_owned()))?;
+        let (user, problems) = linked(c, &self.token).await?.ok_or_else(|| {
+            StoreError::NotFound("such link: it was already used or has expired".to_owned())
+        })?;
         let modules: Vec<ModuleId> =
             problems.iter().filter(|one| one.owner.is_empty()).map(|one| one.module).collect();
         if modules.is_empty() {
-            let why = "there is nothing left to acknowledge: the problems are resolved or already acknowledged";
+            let why =
+                "there is nothing left to acknowledge: the problems are resolved or already acknowledged";
             return Err(StoreError::Invalid(why.to_owned()).into());
         }
         let acknowledge = Acknowledge { modules, user: user.clone(), ..Acknowledge::default() };

@@ -61,13 +61,16 @@ impl Command for DecideMessage {
         let found: Option<(String, u64, String)> =
             sqlx::query_as(UNDELIVERED).bind(id).fetch_optional(&mut *c).await?;
         let Some((state, letter, way)) = found else {
-            return Err(
-                StoreError::NotFound(format!("notification {id}; `elpis alert notification list` lists them")).into()
-            );
+            return Err(StoreError::NotFound(format!(
+                "notification {id}; `elpis alert notification list` lists them"
+            ))
+            .into());
         };
         if !["failed", "held"].contains(&state.as_str()) {
-            let text = format!("notification {id} has the state {state}; only a notification that failed or needs review \
-             can be resent or dismissed");
+            let text = format!(
+                "notification {id} has the state {state}; only a notification that failed or needs review \
+             can be resent or dismissed"
+            );
             return Err(StoreError::Invalid(text).into());
         }
         if let Self::Resend(_, now_ms) = self {

@@ -132,7 +132,11 @@ pub(super) async fn set(
     let by_id: HashMap<ModuleId, &Change<ModuleId>> =
         changes.iter().map(|change| (change.id, change)).collect();
     if let ([only], true) = (changes, locked.modules.is_empty()) {
-        return Err(StoreError::NotFound(format!("module {}; `elpis module list` lists all modules", only.id)).into());
+        return Err(StoreError::NotFound(format!(
+            "module {}; `elpis module list` lists all modules",
+            only.id
+        ))
+        .into());
     }
     let (mut rows, mut touched, mut due) = (Vec::new(), Vec::new(), Vec::new());
     let mut counts: BTreeMap<AgentId, Counts> = BTreeMap::new();

@@ -32,7 +32,9 @@ pub(super) async fn agent(c: &mut MySqlConnection, key: &str) -> Result<AgentId,
         [one] => Ok(AgentId(one)),
         [] => Err(StoreError::NotFound(format!("agent {key}; `elpis agent list` lists all agents")).into()),
         _ => {
-            let text = format!("several agents have the alias {key:?}; use the agent's name, or id: followed by its ID");
+            let text = format!(
+                "several agents have the alias {key:?}; use the agent's name, or id: followed by its ID"
+            );
             Err(StoreError::Invalid(text).into())
         }
     }
@@ -63,7 +65,10 @@ pub(super) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId
         return Ok(GroupId(*id));
     }
     let names: Vec<&str> = groups.iter().take(50).map(|(_, name)| name.as_str()).collect();
-    let text = format!("group {name:?}; the existing groups are {}. Create a group with `elpis group add`", names.join(", "));
+    let text = format!(
+        "group {name:?}; the existing groups are {}. Create a group with `elpis group add`",
+        names.join(", ")
+    );
     Err(StoreError::NotFound(text).into())
 }
 

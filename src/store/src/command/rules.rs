@@ -84,8 +84,13 @@ pub static RULE: &[Setting<RuleSettings>] = &[
         "Agent names, separated by commas; * is a wildcard, empty = all agents",
         |r| r.rule.scope.agents
     ),
-    setting!("group", "Group", ..=100, "The agents' group, including its subgroups; empty = all groups", |r| r
-        .group),
+    setting!(
+        "group",
+        "Group",
+        ..=100,
+        "The agents' group, including its subgroups; empty = all groups",
+        |r| r.group
+    ),
     setting!(
         "when",
         "Condition",
@@ -334,9 +339,10 @@ impl Command for PutRule {
             return Ok(Applied { done: after.rule.id, touched: Vec::new() });
         }
         if tells.is_empty() {
-            return Err(
-                StoreError::Invalid(format!("rule {name}: specify at least one channel to notify (`--notify`; the setting `tell`)")).into()
-            );
+            return Err(StoreError::Invalid(format!(
+                "rule {name}: specify at least one channel to notify (`--notify`; the setting `tell`)"
+            ))
+            .into());
         }
         let (id, act) = match stands {
             Some(rule) => (rule.id, Act::Changed),
@@ -432,9 +438,9 @@ impl Command for SetUpAlerts {
 
     fn check(&self) -> Result<(), StoreError> {
         match self.mail.trim().is_empty() && self.web.trim().is_empty() {
-            true => Err(StoreError::Invalid(
-                "specify an email address or a URL to send notifications to".into(),
-            )),
+            true => {
+                Err(StoreError::Invalid("specify an email address or a URL to send notifications to".into()))
+            }
             false => Ok(()),
         }
     }

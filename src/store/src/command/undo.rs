@@ -18,7 +18,8 @@ impl Command for Undo {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<bool>, Stop> {
         let touched = audit::detail(c, self.0).await?;
         if !can_undo(&touched) {
-            let text = "this action cannot be undone: only changes to module and agent settings can be undone";
+            let text =
+                "this action cannot be undone: only changes to module and agent settings can be undone";
             return Err(StoreError::Invalid(text.to_owned()).into());
         }
         let mut done = modules::set(c, &back(&touched, "module", ModuleId), now).await?;

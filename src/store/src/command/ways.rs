@@ -58,7 +58,11 @@ pub static WAY: &[Setting<WaySettings>] = &[
         |w, typed| match typed.trim().to_lowercase().as_str() {
             "" => {}
             service if SERVICES.contains(&service) => w.way.service = service.to_owned(),
-            other => return Err(format!("{other:?} is not a known channel type; the types are {}", SERVICES.join(", "))),
+            other =>
+                return Err(format!(
+                    "{other:?} is not a known channel type; the types are {}",
+                    SERVICES.join(", ")
+                )),
         }
     ),
     setting!(
@@ -207,7 +211,9 @@ impl Command for PutWay {
 
     fn check(&self) -> Result<(), StoreError> {
         let is_name = line(&self.name, 100).is_ok_and(|name| !name.is_empty() && !name.contains(','));
-        let odd = || format!("{:?} is not a valid channel name: use 1 to 100 characters, without commas", self.name);
+        let odd = || {
+            format!("{:?} is not a valid channel name: use 1 to 100 characters, without commas", self.name)
+        };
         if is_name { Ok(()) } else { Err(StoreError::Invalid(odd())) }
     }
 
@@ -221,9 +227,10 @@ impl Command for PutWay {
             .and_then(|wanted| change(WAY, &mut after, &wanted))
             .map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
         if after.way.to.is_empty() {
-            return Err(
-                StoreError::Invalid(format!("channel {name}: specify where to send notifications (`to`)")).into()
-            );
+            return Err(StoreError::Invalid(format!(
+                "channel {name}: specify where to send notifications (`to`)"
+            ))
+            .into());
         }
         // Validate only a changed target, so that an invalid channel saved by an earlier release can still be
         // disabled or given a fallback.
@@ -244,17 +251,20 @@ impl Command for PutWay {
         if let Some(of) =
             ways.iter().find(|way| !members.is_empty() && taking_turns(&way.to).iter().any(is_it))
         {
-            let text =
-                format!("channel {name}: it is a member of the on-call rotation {}, so it cannot be a rotation \
-                 itself", of.name);
+            let text = format!(
+                "channel {name}: it is a member of the on-call rotation {}, so it cannot be a rotation \
+                 itself",
+                of.name
+            );
             return Err(StoreError::Invalid(text).into());
         }
         for one in members {
             let member = named(&ways, &one)?;
             if !taking_turns(&member.to).is_empty() || Some(member.id) == stands.map(|way| way.id) {
-                let text =
-                    format!("channel {name}: {one} is itself an on-call rotation; members must be channels \
-                     that are notified directly");
+                let text = format!(
+                    "channel {name}: {one} is itself an on-call rotation; members must be channels \
+                     that are notified directly"
+                );
                 return Err(StoreError::Invalid(text).into());
             }
         }
@@ -342,8 +352,7 @@ impl Command for TestWays {
             name => vec![named(&ways, name)?],
         };
         if chosen.is_empty() {
-            let text =
-                "notification channel to test; create one with `elpis alert setup --email ADDRESS \
+            let text = "notification channel to test; create one with `elpis alert setup --email ADDRESS \
                  --smtp-server smtp://HOST:PORT`";
             return Err(StoreError::NotFound(text.to_owned()).into());
         }

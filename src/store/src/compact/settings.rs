@@ -114,7 +114,8 @@ impl Command for SetCompaction {
 
     fn check(&self) -> Result<(), StoreError> {
         if self.days > LONGEST {
-            let text = format!("{} days exceeds the maximum of {LONGEST}; use 0 to disable downsampling", self.days);
+            let text =
+                format!("{} days exceeds the maximum of {LONGEST}; use 0 to disable downsampling", self.days);
             return Err(StoreError::Invalid(text));
         }
         if !(1..=WIDEST).contains(&self.step_h) {

@@ -171,8 +171,8 @@ impl Mover<'_> {
         moved.waits = false;
         if !self.texts {
             let mut conn = self.here.acquire().await.map_err(CommitError::NotDone)?;
-            let here =
-                run!(conn, "listing monthly partitions", |c| months::list(c).await).map_err(CommitError::NotDone)?;
+            let here = run!(conn, "listing monthly partitions", |c| months::list(c).await)
+                .map_err(CommitError::NotDone)?;
             drop(conn);
             self.there.months_as(&here).await?;
         }

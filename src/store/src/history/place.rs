@@ -98,16 +98,19 @@ async fn fill(history: &History, look: &mut HistoryLook) -> Result<(), StoreErro
         if !is_number(&error, &[1064, 1305, 1630]) {
             return Err(error.into());
         }
-        look.problem =
-            format!("the server version {} is too old; MariaDB 10.6, MySQL 8.0 or newer is required", look.server);
+        look.problem = format!(
+            "the server version {} is too old; MariaDB 10.6, MySQL 8.0 or newer is required",
+            look.server
+        );
         return Ok(());
     }
     let tables: Vec<String> = sqlx::query_scalar(TABLES).bind(&name).fetch_all(&mut conn).await?;
     look.prepared = tables.iter().any(|table| table == "_sqlx_migrations");
     if tables.iter().any(|table| table == OF_MAIN) || (!look.prepared && !tables.is_empty()) {
-        look.problem =
-            format!("the database {name} contains other tables; specify a database that is empty or does not \
-             exist yet");
+        look.problem = format!(
+            "the database {name} contains other tables; specify a database that is empty or does not \
+             exist yet"
+        );
     }
     if look.prepared && look.problem.is_empty() {
         let sql = format!(
@@ -184,7 +187,10 @@ pub async fn claim_history(history: &History, cluster: &str, take_over: bool) ->
         let _ = conn.close().await;
         Ok(owner == cluster || take_over)
     };
-    let late = StoreError::Timeout { seconds: WRITE.as_secs(), doing: "checking which cluster owns the history database" };
+    let late = StoreError::Timeout {
+        seconds: WRITE.as_secs(),
+        doing: "checking which cluster owns the history database",
+    };
     let claimed = tokio::time::timeout(WRITE, claim).await.unwrap_or(Err(late));
     match claimed.map_err(|error: StoreError| told(history, &error))? {
         true => Ok(()),

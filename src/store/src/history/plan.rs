@@ -134,7 +134,11 @@ mod tests {
         let cut = NOW - 30 * DAY;
         assert_eq!((first.moved, first.copied, first.pass.as_ref().unwrap().cut), (0, 0, cut));
         assert!(!first.may_leave(0, 1, cut - 1), "nothing was copied earlier");
-        assert_eq!(first.go_on(NOW + 9999, 30, 24), Some(first.clone()), "the pass continues with the same cutoff");
+        assert_eq!(
+            first.go_on(NOW + 9999, 30, 24),
+            Some(first.clone()),
+            "the pass continues with the same cutoff"
+        );
 
         let mut ended = first;
         ended.end(NOW + 100);

@@ -163,7 +163,9 @@ impl Store {
         let store = self.way_there(history).await?;
         let places = self.0.history.places.clone();
         let Ok(Ok(place)) = timeout(CONNECT, places.acquire_owned()).await else {
-            tracing::info!("too many concurrent reads of the history database; some archived data is not shown");
+            tracing::info!(
+                "too many concurrent reads of the history database; some archived data is not shown"
+            );
             return None;
         };
         let late = StoreError::Timeout { seconds: CONNECT.as_secs(), doing: "reading archived samples" };

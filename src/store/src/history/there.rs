@@ -103,8 +103,7 @@ impl<'a> There<'a> {
         let [keep, text_keep, event_keep] = ["days_purge", "string_purge", "event_purge"]
             .map(|token| value(token).parse::<u32>().unwrap_or(0));
         HistoryKeep { keep, text_keep, event_keep }.suits(history).map_err(|why| {
-            let why =
-                format!("the history database would lose archived data: {why} (`elpis history set`)");
+            let why = format!("the history database would lose archived data: {why} (`elpis history set`)");
             CommitError::NotDone(StoreError::History(why))
         })?;
         Ok(There { store, history, keeps: [keep, text_keep].map(i64::from), keeps_events: event_keep.into() })
@@ -315,6 +314,10 @@ mod tests {
         let (found, new) = behind(&late.iter().collect::<Vec<_>>(), &there);
         assert_eq!((found.len(), new.len()), (3, 0), "a retry adds nothing");
         let full = [one(u16::MAX, 1.0)];
-        assert_eq!(behind(&[&late[0]], &full), (Vec::new(), Vec::new()), "the sample remains in the main database");
+        assert_eq!(
+            behind(&[&late[0]], &full),
+            (Vec::new(), Vec::new()),
+            "the sample remains in the main database"
+        );
     }
 }

@@ -132,7 +132,8 @@ impl PurgeCount {
 
     /// Describes each nonzero count, for example `1200 numeric samples`.
     pub fn kinds(&self) -> Vec<String> {
-        let kinds = [("numeric samples", self.numbers), ("text samples", self.texts), ("events", self.events)];
+        let kinds =
+            [("numeric samples", self.numbers), ("text samples", self.texts), ("events", self.events)];
         let said = |(name, rows): (&str, u64)| match rows {
             0 => None,
             MOST_COUNTED => Some(format!("{MOST_COUNTED} or more {name}")),

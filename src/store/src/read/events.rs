@@ -134,7 +134,10 @@ fn stored(what: &str, word: &str, known: &[(&str, &'static str)]) -> Result<&'st
     match known.iter().find(|(known, _)| *known == word) {
         None if !word.is_empty() => {
             let words: Vec<&str> = known.iter().map(|(word, _)| *word).collect();
-            Err(StoreError::Invalid(format!("unknown {what} {word:?}; valid values are {}", words.join(", "))))
+            Err(StoreError::Invalid(format!(
+                "unknown {what} {word:?}; valid values are {}",
+                words.join(", ")
+            )))
         }
         found => Ok(found.map_or("", |(_, stored)| *stored)),
     }

@@ -236,7 +236,11 @@ async fn a_message_is_written_once_and_says_when_it_may_have_arrived() {
     assert_eq!(store.due_messages(w, NOW_MS + 4999, &[]).await.unwrap(), []);
     let again = store.due_messages(w, NOW_MS + 5000, &[]).await.unwrap();
     assert!(again[0].repeated && again[0].letter == ids[0] && again[0].rest == "robin@example.org");
-    assert_eq!(store.due_messages(w, NOW_MS + 5000, &[7]).await.unwrap(), [], "notifications for a busy channel should be skipped");
+    assert_eq!(
+        store.due_messages(w, NOW_MS + 5000, &[7]).await.unwrap(),
+        [],
+        "notifications for a busy channel should be skipped"
+    );
     assert_eq!(store.undelivered(NOW + 299).await.unwrap(), []);
     let stuck = store.undelivered(NOW + 301).await.unwrap();
     assert_eq!((stuck[0].messages, stuck[0].why.as_str()), (1, "busy"));
@@ -492,7 +496,11 @@ async fn an_agent_shows_a_fired_alert_until_somebody_has_it() {
     assert!(is_fired().await);
     let later = NOW + 5_000;
     let silent = store.overview(later).await.unwrap();
-    assert_eq!(silent.agents.get(&Shown::AlertFired), Some(&1), "the fired alert should be shown although the agent is not reporting");
+    assert_eq!(
+        silent.agents.get(&Shown::AlertFired),
+        Some(&1),
+        "the fired alert should be shown although the agent is not reporting"
+    );
     assert!(store.module(module.id).await.unwrap().unwrap().fired);
     // Disabled rules and modules do not show a fired alert.
     let off = |yes: &str| PutRule { name: "All".into(), wanted: wanted(&[("disabled", yes)]) };
@@ -612,7 +620,10 @@ async fn a_job_writes_events_together_with_what_it_remembers() {
     store.record_events(w, &[], "2").await.unwrap();
     assert_eq!(store.recall(w).await.unwrap().as_deref(), Some("2"));
     let late = Writer { session: 0, ..w.clone() };
-    assert!(store.record_events(&late, &[], "3").await.is_err(), "the write should be fenced because another node has the job");
+    assert!(
+        store.record_events(&late, &[], "3").await.is_err(),
+        "the write should be fenced because another node has the job"
+    );
     assert_eq!(store.recall(w).await.unwrap().as_deref(), Some("2"));
 }
 
@@ -654,7 +665,11 @@ async fn a_compound_alert_is_made_of_modules_that_are_there() {
     assert!(said("Offline", &[("agent", &id)]).await.starts_with("module "));
     let off = |yes: &str| SetModules(vec![Change::new(one.id, wanted(&[("disabled", yes)]))]);
     store.ordered(w, &off("yes"), NOW).await.unwrap();
-    assert_eq!(store.compounds_now().await.unwrap()[0].1, Some(true), "only line 2 should determine the result");
+    assert_eq!(
+        store.compounds_now().await.unwrap()[0].1,
+        Some(true),
+        "only line 2 should determine the result"
+    );
     store.ordered(w, &off("no"), NOW).await.unwrap();
 
     // The condition of a compound alert shows that one of its modules was deleted.

@@ -45,14 +45,22 @@ async fn settings_change_with_their_row_of_audit_and_are_undone() {
 
     let tried = store.try_out(&w, &order, NOW).await.unwrap();
     assert_eq!(tried.touched.len(), 1);
-    assert_eq!(store.module(ping.id).await.unwrap().unwrap().module, ping, "a dry run must not change anything");
+    assert_eq!(
+        store.module(ping.id).await.unwrap().unwrap().module,
+        ping,
+        "a dry run must not change anything"
+    );
     let done = store.order(&w, &by("module set", 1), &order, NOW).await.unwrap();
     let stands = store.module(ping.id).await.unwrap().unwrap().module;
     assert_eq!(
         (stands.critical.shown().as_str(), stands.interval_s, stands.unit.as_str()),
         ("90..", 60, "ms")
     );
-    assert_eq!(store.changes_since(seq).await.unwrap().agents.len(), 1, "the owning data server should be notified");
+    assert_eq!(
+        store.changes_since(seq).await.unwrap().agents.len(),
+        1,
+        "the owning data server should be notified"
+    );
     let due = db.rows("SELECT interval_s FROM trun_schedule ORDER BY seq").await.unwrap();
     assert_eq!(due, ["300", "60"]);
     // Repeating the command changes nothing, whether it is a retry or a second request.

@@ -70,7 +70,11 @@ async fn a_graph_of_months_shows_the_same_after_the_compaction() {
     println!("{done:?} in {:?}", began.elapsed());
     assert!(done.gone > 14_000 && done.new < done.gone / 3 && !done.more && done.off.is_none(), "{done:?}");
     assert!(count(&db, "id_agent_module=1").await < all * 7 / 10);
-    assert_eq!(count(&db, &format!("{others}{}", NOW - 30 * DAY)).await, kept, "recent samples and other modules should be unchanged");
+    assert_eq!(
+        count(&db, &format!("{others}{}", NOW - 30 * DAY)).await,
+        kept,
+        "recent samples and other modules should be unchanged"
+    );
     for ((id, days, hours), before) in asked.into_iter().zip(before) {
         let after = graph(&store, id, days, hours).await;
         assert_eq!(before.len(), after.len());

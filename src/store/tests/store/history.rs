@@ -69,7 +69,10 @@ impl World {
     }
 
     async fn run(&self, now: i64) -> Result<Moved, CommitError> {
-        self.store.move_history(&self.job, now, LONG).await.map(|moved| moved.expect("archiving should be enabled"))
+        self.store
+            .move_history(&self.job, now, LONG)
+            .await
+            .map(|moved| moved.expect("archiving should be enabled"))
     }
 
     /// Returns the sorted, deduplicated samples of both databases.
@@ -182,7 +185,10 @@ async fn texts_stay_until_somebody_wants_them_to_move() {
     let purge = Writer::of_job("purge", 1);
     world.store.register(&purge).await.unwrap();
     world.store.purge(&purge, NOW).await.unwrap();
-    assert!(world.main.rows(texts).await.unwrap() == before, "the purge must not delete text samples before they are archived");
+    assert!(
+        world.main.rows(texts).await.unwrap() == before,
+        "the purge must not delete text samples before they are archived"
+    );
     let moved = world.run(NOW + 4 * DAY).await.unwrap();
     assert_eq!((moved.copied > 100, moved.more), (true, false));
     world.run(NOW + 6 * DAY).await.unwrap();
@@ -215,7 +221,11 @@ async fn old_samples_are_copied_and_leave_a_day_later() {
     let moved = world.run(NOW).await.unwrap();
     assert_eq!((moved.copied, moved.deleted, moved.more), (count as u64, 0, false));
     assert_eq!(world.count(&world.old, "1").await, count);
-    assert_eq!(sorted(world.main.rows(ROWS).await.unwrap()), before, "the main database should still have all samples");
+    assert_eq!(
+        sorted(world.main.rows(ROWS).await.unwrap()),
+        before,
+        "the main database should still have all samples"
+    );
     assert!(world.run(NOW + DAY / 2).await.unwrap().waits);
 
     let later = NOW + DAY + 60;
@@ -244,7 +254,11 @@ async fn samples_that_come_late_move_too() {
     let moved = world.run(NOW + 4 * DAY).await.unwrap();
     let theirs = format!("utimestamp={late}");
     assert_eq!(world.count(&world.old, &theirs).await, 2);
-    assert_eq!(world.count(&world.main, &theirs).await, 2, "late samples should stay in the main database for a day: {moved:?}");
+    assert_eq!(
+        world.count(&world.main, &theirs).await,
+        2,
+        "late samples should stay in the main database for a day: {moved:?}"
+    );
     world.run(NOW + 6 * DAY).await.unwrap();
     assert_eq!(world.count(&world.main, &theirs).await, 0);
     assert_eq!(world.all().await, before);
@@ -652,7 +666,10 @@ async fn a_server_that_is_killed_midway_costs_nothing() {
     let past = store.past().past(&module(3), window).await.unwrap();
     assert!(past.away && past.graph.points().len() > 50, "{past:?}");
     let recent = Window::new((NOW - 20 * DAY, NOW), NOW, 150).unwrap();
-    assert!(!store.past().past(&module(3), recent).await.unwrap().away, "a recent window should not need the history database");
+    assert!(
+        !store.past().past(&module(3), recent).await.unwrap().away,
+        "a recent window should not need the history database"
+    );
     assert!(asked.elapsed() < Duration::from_secs(8), "{:?}", asked.elapsed());
 }
 

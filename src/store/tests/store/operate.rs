@@ -460,7 +460,11 @@ async fn what_an_operator_keeps_for_shorter_goes_with_the_next_purge() {
         Err(CommitError::NotDone(StoreError::Invalid(_)))
     ));
     db.execute("UPDATE tconfig SET value='soon' WHERE token='string_purge'").await.unwrap();
-    assert_eq!(store.keep_days().await.unwrap(), KeepDays { texts: 7, ..keep }, "an invalid value should fall back to the default");
+    assert_eq!(
+        store.keep_days().await.unwrap(),
+        KeepDays { texts: 7, ..keep },
+        "an invalid value should fall back to the default"
+    );
 }
 
 #[tokio::test]

@@ -34,8 +34,13 @@ fn words() -> Vec<Table> {
         if let Some((name, sentence)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] ")) {
             tables.push(Table { name, sentence, columns: BTreeMap::new() });
         } else {
-            let (column, text) = line.split_once(": ").unwrap_or_else(|| panic!("schema_words.txt: expected `column: description`, but found: {line}"));
-            assert!(tables.last_mut().unwrap().columns.insert(column, text).is_none(), "schema_words.txt: duplicate column: {line}");
+            let (column, text) = line.split_once(": ").unwrap_or_else(|| {
+                panic!("schema_words.txt: expected `column: description`, but found: {line}")
+            });
+            assert!(
+                tables.last_mut().unwrap().columns.insert(column, text).is_none(),
+                "schema_words.txt: duplicate column: {line}"
+            );
         }
     }
     tables
@@ -88,12 +93,18 @@ async fn document(db: &TestDb) -> String {
         let mut rest: BTreeSet<&str> = table.columns.keys().copied().collect();
         for column in columns.iter().filter(|column| column[0] == table.name) {
             let words = table.columns.get(column[1].as_str());
-            let words = words.unwrap_or_else(|| panic!("schema_words.txt has no description of {}.{}", column[0], column[1]));
+            let words = words.unwrap_or_else(|| {
+                panic!("schema_words.txt has no description of {}.{}", column[0], column[1])
+            });
             rest.remove(column[1].as_str());
             let null = if column[3] == "YES" && !view { ", may be NULL" } else { "" };
             writeln!(text, "| {} | {}{null} | {words} |", column[1], column[2]).unwrap();
         }
-        assert!(rest.is_empty(), "schema_words.txt describes columns that {} does not have: {rest:?}", table.name);
+        assert!(
+            rest.is_empty(),
+            "schema_words.txt describes columns that {} does not have: {rest:?}",
+            table.name
+        );
         let keys: Vec<String> = keys
             .iter()
             .filter(|key| key[0] == table.name)
@@ -138,5 +149,8 @@ async fn the_document_shows_the_schema_as_it_is() {
         std::fs::write(PLACE, &text).unwrap();
     }
     let stands = std::fs::read_to_string(PLACE).unwrap_or_default();
-    assert!(stands == text, "docs/schema.md is out of date; run UPDATE=1 cargo test --workspace --test store schema_doc");
+    assert!(
+        stands == text,
+        "docs/schema.md is out of date; run UPDATE=1 cargo test --workspace --test store schema_doc"
+    );
 }

@@ -31,7 +31,9 @@ impl fmt::Display for TurnedAway {
                 "connects without TLS: set `server_ssl 1` in the agent's configuration, or add its \
                  network to the `plain` setting"
             }
-            TurnedAway::Tls => "connects with TLS, which is not enabled on this server: start the server with --tls",
+            TurnedAway::Tls => {
+                "connects with TLS, which is not enabled on this server: start the server with --tls"
+            }
             TurnedAway::Outdated => {
                 "does not support TLS 1.2 or newer: update the agent's OpenSSL, or allow it to connect \
                  without TLS"

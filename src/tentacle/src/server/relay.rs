@@ -86,6 +86,13 @@ pub(super) async fn to_judge(
             write(&mut far, Reply::Judge, &[]).await?;
             copy_bidirectional(&mut far, &mut near).await.map(|_| ())
         }
-        Err(error) => write(&mut far, Reply::Refused(format!("the data server on this node is unavailable: {error}")), &[]).await,
+        Err(error) => {
+            write(
+                &mut far,
+                Reply::Refused(format!("the data server on this node is unavailable: {error}")),
+                &[],
+            )
+            .await
+        }
     }
 }

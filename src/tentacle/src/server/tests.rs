@@ -273,7 +273,8 @@ async fn two_copies_deletion_on_both_and_take_over() {
     let at_b = b.spool().entries(5).unwrap();
     assert_eq!((a.spool().entries(5).unwrap().len(), at_b.len()), (1, 1));
     b.spool().done(&at_b[0]).unwrap();
-    until("deletion on both nodes", || !a.spool().has_work(5) && b.spool().handed_done().unwrap().is_empty()).await;
+    until("deletion on both nodes", || !a.spool().has_work(5) && b.spool().handed_done().unwrap().is_empty())
+        .await;
 
     // Ownership moves. Before it becomes ready, the new owner has every entry, including those accepted while
     // it was down.

@@ -125,7 +125,9 @@ impl Intake {
             for entry in spool.files(shard)? {
                 match read_header(entry.path()) {
                     Ok((header, bytes)) => state.note(&header, bytes),
-                    Err(error) => tracing::warn!(%error, "cannot index a spool entry; leaving it to the data server"),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot index a spool entry; leaving it to the data server")
+                    }
                 }
                 state.last_ms = state.last_ms.max(entry.id.receive_ms);
             }
@@ -198,7 +200,9 @@ impl Intake {
             match (found, known.key == key) {
                 (Some((entry, None)), true) => match entry.read() {
                     Ok(stored) => return Ok(Accepted::Known(stored.header)),
-                    Err(error) => tracing::debug!(%error, "duplicate entry disappeared while it was being read"),
+                    Err(error) => {
+                        tracing::debug!(%error, "duplicate entry disappeared while it was being read")
+                    }
                 },
                 (Some((_, None)), false) => return Err(SpoolError::Exists(name.to_owned())),
                 // The existing entry is processed or not yet written. Its space is released when it is

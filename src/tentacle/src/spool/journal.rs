@@ -158,7 +158,11 @@ impl Journal {
             self.synced.notify_all();
         }
         if state.lost.iter().any(|(from, to)| (from + 1..=*to).contains(&number)) {
-            return Err(SpoolError::io("sync", segment.path(), io::Error::other("the disk reported a write error")));
+            return Err(SpoolError::io(
+                "sync",
+                segment.path(),
+                io::Error::other("the disk reported a write error"),
+            ));
         }
         let entry = |((shard, id, _), (at, length)): (&(u16, EntryId, Vec<u8>), (u64, u32))| Entry {
             id: *id,

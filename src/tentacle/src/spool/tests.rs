@@ -123,7 +123,11 @@ fn a_bad_file_is_kept_with_its_reason_and_the_oldest_go() {
         losses[0].deleted + losses[1].deleted
     };
     assert_eq!([refuse("a", b"x"), refuse("a", b"y")], [0, 0]);
-    assert_eq!(fs::read(folder.path().join("bad/a")).unwrap(), b"x", "a reused name must not replace the earlier file");
+    assert_eq!(
+        fs::read(folder.path().join("bad/a")).unwrap(),
+        b"x",
+        "a reused name must not replace the earlier file"
+    );
     assert_eq!([refuse("b.reason", b"x"), refuse("c", b"x")], [1, 1]);
     assert_eq!(fs::read_dir(folder.path().join("bad")).unwrap().count(), 4);
     assert_eq!(fs::read(folder.path().join("bad/c.reason")).unwrap(), br#"{"why":"no"}"#);
@@ -277,7 +281,11 @@ fn entries_that_a_failed_sync_left_in_doubt_are_written_anew() {
     let before = inode(entry.path());
     let again = reopen(folder.path());
     assert_ne!(inode(entry.path()), before);
-    assert_eq!((again.spool().entries(1).unwrap().len(), again.waiting().0), (1, 1), "a committed entry stays committed");
+    assert_eq!(
+        (again.spool().entries(1).unwrap().len(), again.waiting().0),
+        (1, 1),
+        "a committed entry stays committed"
+    );
 }
 
 #[test]
@@ -295,7 +303,11 @@ fn a_damaged_part_of_the_journal_is_set_aside_and_the_rest_is_used() {
     let again = reopen(folder.path());
     let names: Vec<String> = contents(again.spool(), 1).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["a.1.data", "c.1.data"]);
-    assert_eq!(fs::read_dir(folder.path().join("bad")).unwrap().count(), 2, "the corrupt record and its reason");
+    assert_eq!(
+        fs::read_dir(folder.path().join("bad")).unwrap().count(),
+        2,
+        "the corrupt record and its reason"
+    );
 }
 
 #[test]

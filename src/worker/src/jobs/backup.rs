@@ -105,10 +105,9 @@ async fn see_to_it(run: Run) -> Outcome {
         if memory != Memory::default() {
             run.store.record_events(&run.writer, &[], "").await?;
         }
-        return Ok(
-            "backups are not configured; enable them with `elpis settings set --backup-destination \
-             DESTINATION`".to_owned()
-        );
+        return Ok("backups are not configured; enable them with `elpis settings set --backup-destination \
+             DESTINATION`"
+            .to_owned());
     }
     // A manually requested run always creates a backup, regardless of the age of the last one.
     let every_s = if run.asked { 0 } else { i64::from(backups.hours) * HOUR };
@@ -149,9 +148,19 @@ mod tests {
         for (at, newest, failed, said) in [
             (0, Some(None), "", ""),
             (24, Some(None), "full", ""),
-            (32, Some(None), "full", "there is no verified backup (backups are scheduled every 24 hours): full"),
+            (
+                32,
+                Some(None),
+                "full",
+                "there is no verified backup (backups are scheduled every 24 hours): full",
+            ),
             (33, Some(None), "full", ""),
-            (57, Some(None), "full", "there is no verified backup (backups are scheduled every 24 hours): full"),
+            (
+                57,
+                Some(None),
+                "full",
+                "there is no verified backup (backups are scheduled every 24 hours): full",
+            ),
             (58, Some(Some(58)), "", "a new verified backup is available"),
             (59, Some(Some(58)), "", ""),
             (88, None, "gone", ""),

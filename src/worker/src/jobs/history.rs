@@ -36,7 +36,9 @@ impl Job for History {
 fn said(moved: Option<&Moved>) -> String {
     match moved {
         None => "no history database is in use".to_owned(),
-        Some(moved) if moved.waits => "no data is due; archived samples remain in the main database for the overlap period".to_owned(),
+        Some(moved) if moved.waits => {
+            "no data is due; archived samples remain in the main database for the overlap period".to_owned()
+        }
         Some(Moved { copied, deleted, events_copied, events_deleted, more, .. }) => {
             let events = match (events_copied, events_deleted) {
                 (0, 0) => String::new(),

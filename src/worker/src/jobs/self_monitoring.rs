@@ -182,8 +182,11 @@ async fn read_operations(store: &Store, now: i64) -> Operations {
 
 async fn read_invalid_rules(store: &Store) -> Result<Vec<String>, StoreError> {
     let denied = || {
-        StoreError::Invalid("the worker's database account may not read the alert rules yet; see `elpis cluster status` \
-         for the reason".to_owned())
+        StoreError::Invalid(
+            "the worker's database account may not read the alert rules yet; see `elpis cluster status` \
+         for the reason"
+                .to_owned(),
+        )
     };
     let rules = store.alerting(None).await?.ok_or_else(denied)?.rules.into_iter();
     let invalid =

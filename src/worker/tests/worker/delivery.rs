@@ -117,8 +117,10 @@ async fn repairing_a_channel_delivers_its_open_problems() {
     world.db.execute(second_is_open).await.unwrap();
 
     world.set_channel("Hook", &[("disabled", "no")]).await;
-    until("the notification is queued for a retry", async || count("state='queued' AND result LIKE '%refused%'").await == 1)
-        .await;
+    until("the notification is queued for a retry", async || {
+        count("state='queued' AND result LIKE '%refused%'").await == 1
+    })
+    .await;
     world.db.execute("UPDATE tmessage SET due_ms=due_ms+3600000 WHERE state='queued'").await.unwrap();
     let webhook = Recorder::web();
     world.set_channel("Hook", &[("to", &format!("http://127.0.0.1:{}/", webhook.port))]).await;

@@ -121,11 +121,16 @@ async fn the_purge_that_somebody_asks_for_runs_soon_and_says_what_went() {
     until("the job has run", async || world.row("purge").await.state == JobState::Done).await;
     assert!(asked.elapsed() < Duration::from_secs(10), "{:?}", asked.elapsed());
     assert_eq!(number(&world.db, "SELECT COUNT(*) FROM tevent").await, 0);
-    until("the next run is scheduled", async || world.row("purge").await.next_run > row.next_run + 3000).await;
+    until("the next run is scheduled", async || world.row("purge").await.next_run > row.next_run + 3000)
+        .await;
     let row = world.row("purge").await;
     assert_eq!((row.result.as_str(), row.asked, row.next_run), ("1 rows deleted", 0, row.started + 3600));
     let stands = "SELECT CONCAT(session, ' ', incarnation) FROM cluster_fence WHERE writer='job/purge'";
-    assert_eq!(world.db.rows(stands).await.unwrap(), ["3 0"], "the fence row is compatible with data servers of earlier versions");
+    assert_eq!(
+        world.db.rows(stands).await.unwrap(),
+        ["3 0"],
+        "the fence row is compatible with data servers of earlier versions"
+    );
 
     let mut known: Vec<&str> = jobs::all(None).iter().map(|job| job.name()).collect();
     known.sort_unstable();
@@ -145,8 +150,10 @@ async fn what_happens_to_nodes_becomes_events() {
     };
     let seen = async |sql: &str| number(&world.db, sql).await == 1;
     set(true);
-    until("the node is in the snapshot", async || seen("SELECT COUNT(*) FROM tjob_memory WHERE value LIKE '%north%'").await)
-        .await;
+    until("the node is in the snapshot", async || {
+        seen("SELECT COUNT(*) FROM tjob_memory WHERE value LIKE '%north%'").await
+    })
+    .await;
     set(false);
     let down = "SELECT COUNT(*) FROM tevent WHERE event_type='system' AND severity=4 AND event LIKE 'north is down%'";
     until("the node's failure is recorded as an event", async || seen(down).await).await;
@@ -263,7 +270,8 @@ async fn a_job_that_this_program_does_not_know_goes_elsewhere() {
     });
     let unfit =
         || world.agent.beats.lock().unwrap().last().map(|beat| beat.unfit.clone()).unwrap_or_default();
-    until("the worker reports itself unhealthy", async || unfit().contains("does not support the job newer")).await;
+    until("the worker reports itself unhealthy", async || unfit().contains("does not support the job newer"))
+        .await;
     world.agent.change(|map, _| {
         map.jobs.remove("newer");
     });

@@ -27,7 +27,9 @@ impl Api<'_> {
         let refused = api.get("/api/v1/modules");
         assert!(refused["error"].as_str().is_some_and(|text| text.contains("must be changed")), "{refused}");
         api.choose(&password);
-        shown.until("the initial password disappears from the screen", SOON, || !shown.screen().contains("admin, password "));
+        shown.until("the initial password disappears from the screen", SOON, || {
+            !shown.screen().contains("admin, password ")
+        });
         api
     }
 

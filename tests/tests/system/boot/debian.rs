@@ -92,7 +92,9 @@ fn debian_machines_work_with_the_package_join_and_are_upgraded() {
         let old = "ls -l /proc/[0-9]*/exe 2>/dev/null | grep -c '/usr/bin/elpis.*(deleted)'";
         first.until("no process of the old package is running", SOON, || shell.try_run(old).1.trim() == "0");
         assert_eq!(shell.run("dpkg-query -W -f '${Version}' elpis").trim(), NEWER);
-        first.until(&format!("{name} is healthy again"), SOON * 2, || shell.try_run("elpis appliance health").0);
+        first.until(&format!("{name} is healthy again"), SOON * 2, || {
+            shell.try_run("elpis appliance health").0
+        });
         shell.run(&format!("elpis node undrain {name}"));
         println!("{name} upgraded in {:.0} s", begin.elapsed().as_secs_f64());
         let newest = api.ran("loopback");

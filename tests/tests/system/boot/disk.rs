@@ -87,7 +87,11 @@ impl Disk {
         let kept = tempfile::NamedTempFile::new().unwrap();
         let (file, entry) = (kept.path().display().to_string(), format!("::/EFI/Linux/{name}"));
         self.boot_part("mcopy", &["-o", &entry, &file]);
-        assert!(std::fs::metadata(&file).unwrap().len() > 1 << 20, "{name} does not exist: {}", self.versions());
+        assert!(
+            std::fs::metadata(&file).unwrap().len() > 1 << 20,
+            "{name} does not exist: {}",
+            self.versions()
+        );
         self.boot_part("mdel", &[&entry]);
         move || drop(self.boot_part("mcopy", &["-o", &kept.path().display().to_string(), &entry]))
     }

@@ -60,7 +60,11 @@ pub(crate) fn built(name: &str) -> PathBuf {
 /// Returns the path of an image under test, which must exist.
 pub(crate) fn image(name: &str) -> PathBuf {
     let image = built(name);
-    assert!(image.is_file(), "{} does not exist; build it with make iso-test or make test-iso", image.display());
+    assert!(
+        image.is_file(),
+        "{} does not exist; build it with make iso-test or make test-iso",
+        image.display()
+    );
     image
 }
 
@@ -188,7 +192,11 @@ impl Guest {
     pub(crate) fn until_off(mut self, limit: Duration) {
         let begin = Instant::now();
         while self.qemu.try_wait().unwrap().is_none() {
-            assert!(begin.elapsed() < limit, "the machine is still running; last screen lines:\n{}", tail(&self.screen(), 60));
+            assert!(
+                begin.elapsed() < limit,
+                "the machine is still running; last screen lines:\n{}",
+                tail(&self.screen(), 60)
+            );
             std::thread::sleep(LOOK);
         }
     }

@@ -150,7 +150,9 @@ fn a_disk_of_an_earlier_version_is_taken_over_and_can_be_given_back() {
         let screen = guest.screen();
         assert!(!screen.contains("Problem"), "{screen}");
         let api = Api::sign_in(&guest, &password);
-        guest.until("the report accepted by the previous version is stored", SOON * 2, || api.number("load") == load);
+        guest.until("the report accepted by the previous version is stored", SOON * 2, || {
+            api.number("load") == load
+        });
         let newest = api.ran("loopback");
         guest.until("checks resume", SOON * 2, || api.ran("loopback") > newest);
         send(&guest, &(load + 1).to_string());
@@ -160,7 +162,9 @@ fn a_disk_of_an_earlier_version_is_taken_over_and_can_be_given_back() {
             guest.until_screen("Audit     15 checks passed", BOOT);
             assert_eq!(guest.until_word("admin, password ", SOON), password);
         }
-        guest.until("the version is marked as good", SOON, || disk.versions().contains(&format!("elpis_{version}.efi")));
+        guest.until("the version is marked as good", SOON, || {
+            disk.versions().contains(&format!("elpis_{version}.efi"))
+        });
         send(&guest, &(load + 2).to_string());
     };
     let new = format!("{old}.1");

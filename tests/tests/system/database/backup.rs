@@ -196,7 +196,10 @@ async fn goes_on_from(shelf: &Shelf, to: &str, right: &[&str], wrong: (&[&str], 
     drop(server);
     lost.run(&["user", "add", "carl", "--role", "reader"]).unwrap();
     assert_eq!(save(&lost, "n1", to)["backups"][0]["gap"], false);
-    assert!(fs::read_dir(lost.dir().join("n1/database/outgoing")).is_err(), "temporary files were left behind");
+    assert!(
+        fs::read_dir(lost.dir().join("n1/database/outgoing")).is_err(),
+        "temporary files were left behind"
+    );
     drop(lost);
 
     let new = World::up(&dev::program(), 1, None).unwrap();
@@ -429,7 +432,10 @@ async fn a_cluster_goes_back_by_force_and_grows_again() {
     assert_eq!(names(&world.json(&["user", "list"]).unwrap()), ["admin"]);
     world.run(&["dev", "up", "--detach", "--nodes", "2"]).unwrap();
     // The replica becomes semi-synchronous after its rows have been compared with the primary's.
-    world.until("a semi-synchronous replica", HEALED, |status| status["database"]["mode"] == "sync").await.unwrap();
+    world
+        .until("a semi-synchronous replica", HEALED, |status| status["database"]["mode"] == "sync")
+        .await
+        .unwrap();
     refused(&world, &[&back[..], &["--on", "n1"]].concat(), "has more than one node");
 }
 
@@ -471,7 +477,11 @@ async fn half_a_backup_is_none() {
     }
     killed.kill().unwrap();
     killed.wait().unwrap();
-    assert_eq!((listed(), parts()), (serde_json::json!([]), 1), "the leftovers must not be listed as a backup");
+    assert_eq!(
+        (listed(), parts()),
+        (serde_json::json!([]), 1),
+        "the leftovers must not be listed as a backup"
+    );
 
     let made = world.json(&["backup", "now", "--no-verify", "--to", &shelf.to]).unwrap();
     assert_eq!((&made["verified"], parts()), (&false.into(), 1), "the leftovers must be removed: {made}");
@@ -494,6 +504,9 @@ async fn half_a_backup_is_none() {
     changed["tables"]["tagent"]["rows"] = 7.into();
     fs::write(&manifest, changed.to_string()).unwrap();
     refused(&world, &verify, "tagent had 7 rows");
-    assert!(fs::read_dir(world.dir().join("n1/database/scratch")).is_err(), "temporary files were left behind");
+    assert!(
+        fs::read_dir(world.dir().join("n1/database/scratch")).is_err(),
+        "temporary files were left behind"
+    );
     drop(shelf.place);
 }

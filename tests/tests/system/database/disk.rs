@@ -154,7 +154,8 @@ async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
             && disk["reserve_bytes"] == 0
             && disk["reserve_wanted_bytes"] == RESERVE
     };
-    let status = world.until("another node is the primary and the reserve is freed", HEALED, freed).await.unwrap();
+    let status =
+        world.until("another node is the primary and the reserve is freed", HEALED, freed).await.unwrap();
     let reason = status["database"]["moved"][0]["reason"].as_str().unwrap_or_default().to_owned();
     world.written_again(Instant::now(), HEALED).await.unwrap();
     println!(
@@ -200,7 +201,11 @@ async fn a_full_disk_loses_nothing_and_a_nearly_full_one_hands_over() {
     assert!(refused.contains("is nearly full"), "{refused}");
     // Wait longer than the minimum interval between switchovers.
     tokio::time::sleep(Duration::from_secs(12)).await;
-    assert_eq!(world.status().await.unwrap()["database"]["epoch"], epoch + 1, "the primary must stay on the node with free space");
+    assert_eq!(
+        world.status().await.unwrap()["database"]["epoch"],
+        epoch + 1,
+        "the primary must stay on the node with free space"
+    );
     small.clear().unwrap();
     let enough = |status: &Value| well(status) && line(status, &node)["disk"]["room"] == "enough";
     world.until("enough free space again", MINUTES, enough).await.unwrap();

@@ -61,7 +61,9 @@ async fn a_disk_that_keeps_nothing_loses_nothing() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, said).await.unwrap_or_else(|_| panic!("no event reports the disk error{}", world.logs()));
+    tokio::time::timeout(PATIENCE, said)
+        .await
+        .unwrap_or_else(|_| panic!("no event reports the disk error{}", world.logs()));
     println!("disk error reported after {:?}", begin.elapsed());
     // The failed node is not promoted, and commits do not wait for it.
     let status = world.status().await.unwrap();

@@ -225,7 +225,10 @@ async fn strike(
             for node in &others {
                 world.signal(node, "node", SIGCONT)?;
             }
-            ensure!(world.pid(primary, "mariadbd")? == server, "the primary was killed while there was no master");
+            ensure!(
+                world.pid(primary, "mariadbd")? == server,
+                "the primary was killed while there was no master"
+            );
             let after = world.until("a master", HEALED, |_| true).await?;
             ensure!(
                 after["database"]["epoch"] == epoch,

@@ -68,5 +68,8 @@ async fn hung(world: &World, primary: &str, near: &str) -> Result<Instant> {
             return Ok(begin);
         }
     }
-    bail!("the replica never reconnected after the waiting commits, so the test proves nothing{}", world.logs())
+    bail!(
+        "the replica never reconnected after the waiting commits, so the test proves nothing{}",
+        world.logs()
+    )
 }

@@ -24,7 +24,9 @@ async fn binary_logs_stay_for_as_long_as_a_copy_needs_them() {
             }
         }
     };
-    tokio::time::timeout(HEALED, purged).await.expect("binary logs that every replica has applied are purged");
+    tokio::time::timeout(HEALED, purged)
+        .await
+        .expect("binary logs that every replica has applied are purged");
 
     let away = world.ackers().await.unwrap().pop().unwrap();
     world.run(&["dev", "kill", &away]).unwrap();

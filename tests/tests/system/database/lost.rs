@@ -41,7 +41,10 @@ async fn the_last_primary_is_given_up() {
     }
     let waits =
         |status: &serde_json::Value| status["database"]["waits"]["nodes"] == serde_json::json!([primary]);
-    let waiting = world.until("the status names the node that the database is waiting for", HEALED, waits).await.unwrap();
+    let waiting = world
+        .until("the status names the node that the database is waiting for", HEALED, waits)
+        .await
+        .unwrap();
     let epoch = waiting["database"]["epoch"].as_u64().unwrap();
     let known = &waiting["database"]["waits"]["positions"][0];
     assert!(known["node"] == primary.as_str() && known["position"].as_u64() > Some(0), "{known}");

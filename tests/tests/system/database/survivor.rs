@@ -27,7 +27,11 @@ async fn until_says(world: &World, node: &str, what: &str, good: impl Fn(&Value)
         if good(&seen) {
             return seen;
         }
-        assert!(begin.elapsed() < HEALED, "timed out waiting for: {what}; last status: {seen}{}", world.logs());
+        assert!(
+            begin.elapsed() < HEALED,
+            "timed out waiting for: {what}; last status: {seen}{}",
+            world.logs()
+        );
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -143,9 +147,17 @@ async fn one_survivor_goes_on_when_the_majority_is_lost() {
     assert!(world.dir().join(&stays).join("raft.redb.before-recovery-2").is_file());
     assert!(!world.dir().join(&stays).join("recovery.json").exists());
     let after = rows(&world, &stays).await;
-    assert!(had.is_subset(&after), "{} rows that the survivor had are missing", had.difference(&after).count());
+    assert!(
+        had.is_subset(&after),
+        "{} rows that the survivor had are missing",
+        had.difference(&after).count()
+    );
     let gone: BTreeSet<u64> = acknowledged.iter().copied().filter(|row| !after.contains(row)).collect();
-    println!("{} rows acknowledged before the failure, {} of them only on lost nodes", acknowledged.len(), gone.len());
+    println!(
+        "{} rows acknowledged before the failure, {} of them only on lost nodes",
+        acknowledged.len(),
+        gone.len()
+    );
     assert!(gone.is_disjoint(&had));
     world.writers.forget(&gone);
 

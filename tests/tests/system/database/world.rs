@@ -177,7 +177,12 @@ impl World {
             }
             sleep(LOOK).await;
         }
-        bail!("timed out after {} s waiting for: {what}; last status: {}{}", limit.as_secs(), brief(&last), self.logs())
+        bail!(
+            "timed out after {} s waiting for: {what}; last status: {}{}",
+            limit.as_secs(),
+            brief(&last),
+            self.logs()
+        )
     }
 
     pub(crate) async fn primary(&self) -> Result<String> {
@@ -195,7 +200,8 @@ impl World {
 
     pub(crate) fn pid(&self, node: &str, process: &str) -> Result<i32> {
         let file = self.dir().join(node).join("run").join(format!("{process}.pid"));
-        let text = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        let text =
+            std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
         Ok(text.trim().parse()?)
     }
 

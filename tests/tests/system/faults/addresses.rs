@@ -40,7 +40,9 @@ fn a_virtual_address_follows_the_living() {
     world.cut(holder);
     world.until("the virtual IP responds on another node", MOVED, |world| world.answers(ADDRESS));
     println!("holder isolated: responds after {:?}", begin.elapsed());
-    world.until("the isolated node has released the virtual IP", MOVED, |world| !world.holders(ADDRESS).contains(&holder));
+    world.until("the isolated node has released the virtual IP", MOVED, |world| {
+        !world.holders(ADDRESS).contains(&holder)
+    });
     world.heal(holder);
     world.until_back(holder);
 
@@ -48,7 +50,9 @@ fn a_virtual_address_follows_the_living() {
     let holder = one_holder(&world);
     let begin = Instant::now();
     world.signal(holder, "address-keeper", "STOP");
-    world.until("the address has expired in the kernel", MOVED, |world| !world.holders(ADDRESS).contains(&holder));
+    world.until("the address has expired in the kernel", MOVED, |world| {
+        !world.holders(ADDRESS).contains(&holder)
+    });
     world.until("the virtual IP responds", MOVED, |world| world.answers(ADDRESS));
     println!("VIP manager hung: responds after {:?}", begin.elapsed());
     world.until("the hung process has exited", MOVED, |world| !world.runs(holder, "address-keeper"));

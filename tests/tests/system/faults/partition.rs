@@ -83,7 +83,10 @@ impl Setting {
         let there = writers.acknowledged();
         let wrong = there.iter().find(|one| one.asked >= alone && one.node == usize::from(primary));
         assert!(wrong.is_none(), "{what}: the minority acknowledged {wrong:?}");
-        assert!(there.iter().any(|one| one.asked >= alone), "{what}: the majority did not acknowledge any write");
+        assert!(
+            there.iter().any(|one| one.asked >= alone),
+            "{what}: the majority did not acknowledge any write"
+        );
         heal(world, primary);
         let (_, after) = well_again(world);
         assert!(after > epoch, "{what}: no other node became the primary");

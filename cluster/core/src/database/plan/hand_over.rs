@@ -49,6 +49,10 @@ mod tests {
         assert_eq!(look(&mut began_it, true), Some(follow));
         assert_eq!(look(&mut began_it, false), Some(freeze.clone()), "the replica is no longer receiving");
         assert_eq!(look(&mut began_it, true), Some(freeze.clone()), "a freeze must not be undone");
-        assert_eq!(look(&mut Planner::default(), true), Some(freeze), "a new leader cannot know whether there was a freeze");
+        assert_eq!(
+            look(&mut Planner::default(), true),
+            Some(freeze),
+            "a new leader cannot know whether there was a freeze"
+        );
     }
 }

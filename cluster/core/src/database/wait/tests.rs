@@ -166,7 +166,11 @@ fn the_planner_adopts_as_it_fails_over() {
     led.reports.remove(&2);
     let (entry, order) = led.look();
     assert_eq!(entry, Some(Entry::Promoted { epoch: 2, primary: 3, base_seq: 7 }));
-    assert_eq!(order, Some(Order::Detach { epoch: 2, upto: 7 }), "the new primary opens only after the promotion is committed");
+    assert_eq!(
+        order,
+        Some(Order::Detach { epoch: 2, upto: 7 }),
+        "the new primary opens only after the promotion is committed"
+    );
     led.group.apply(&entry.unwrap()).unwrap();
     led.live.insert(2);
     led.reports.insert(2, replica(20));

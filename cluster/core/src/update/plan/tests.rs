@@ -103,7 +103,10 @@ impl World {
                 Act::Write => seen.written = order.image.version,
                 Act::Restart => {
                     let group = self.state.group.as_ref().unwrap();
-                    assert!(self.me != id && group.primary != id, "node {id} is still the master or the primary");
+                    assert!(
+                        self.me != id && group.primary != id,
+                        "node {id} is still the master or the primary"
+                    );
                     *seen = Seen { runs: NEW.into(), kept: true, holds: "ab".into(), ..Seen::default() };
                     self.story.push(format!("restarted {id}"));
                 }
@@ -194,7 +197,11 @@ fn a_node_that_does_not_come_back_stops_all() {
     world.seen.insert(4, Seen::default());
     world.lose(4);
     let over = world.until_over(RESTART_MS / 1_000 + 10);
-    assert!(over.stopped.unwrap().contains("timed out after 60 minutes: n4 has not come back with the new version"));
+    assert!(
+        over.stopped
+            .unwrap()
+            .contains("timed out after 60 minutes: n4 has not come back with the new version")
+    );
     assert_eq!(world.seen[&3].runs, "1");
 }
 
@@ -290,7 +297,10 @@ fn a_node_on_trial_stands_against_the_next_rollout() {
     let mut world = World::new(3);
     *world.seen.get_mut(&4).unwrap() = Seen { runs: NEW.into(), kept: false, ..Seen::default() };
     let reasons = against(&world.sight(), &image(), false);
-    assert!(reasons.len() == 1 && reasons[0].contains("n4 runs 2, which is still in its trial period"), "{reasons:?}");
+    assert!(
+        reasons.len() == 1 && reasons[0].contains("n4 runs 2, which is still in its trial period"),
+        "{reasons:?}"
+    );
 }
 
 #[test]

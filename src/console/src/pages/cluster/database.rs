@@ -23,7 +23,9 @@ pub(super) fn tell(database: &Database) -> Markup {
     let (mark, word, say) = match database.mode.as_str() {
         _ if database.failing_over => ("critical", "no primary", "failover in progress".to_owned()),
         "sync" => ("normal", "replicated", format!("every commit is also stored on one of {set}")),
-        "waiting" => ("warning", "catching up", format!("replicating to {set}; not yet confirmed to have all data")),
+        "waiting" => {
+            ("warning", "catching up", format!("replicating to {set}; not yet confirmed to have all data"))
+        }
         _ => ("critical", "no replica", "losing this node would lose data: add a node".to_owned()),
     };
     html! { (mark_as(mark, word)) small { (say) ", epoch " (database.epoch) } }
@@ -137,7 +139,9 @@ mod tests {
             command: "elpis database adopt n2 --without n1".into(),
         });
         let waiting = said(&database);
-        for words in ["n1 must come back", "n&lt;1&gt; (unreachable) is at position 7", "elpis database adopt n2"] {
+        for words in
+            ["n1 must come back", "n&lt;1&gt; (unreachable) is at position 7", "elpis database adopt n2"]
+        {
             assert!(waiting.contains(words), "{waiting}");
         }
         let copy_of = |held: Option<Copy>| copy(&Node { database: held, ..Node::default() }).into_string();

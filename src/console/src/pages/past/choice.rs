@@ -104,9 +104,7 @@ impl Asked {
             Some(typed) => {
                 let range = SHORTEST_S..=u32::try_from(LONGEST_S).unwrap_or(u32::MAX);
                 let span = parse_duration_in(typed, Unit::Seconds, range);
-                i64::from(
-                    span.map_err(|why| Refused::bad(format!("Invalid time range: {why}. {CHOOSE}.")))?,
-                )
+                i64::from(span.map_err(|why| Refused::bad(format!("Invalid time range: {why}. {CHOOSE}.")))?)
             }
         };
         Ok(((now - span, now), Some(span)))

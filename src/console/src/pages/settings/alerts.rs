@@ -263,7 +263,8 @@ async fn form_of(
             let way = ways.iter().find(|way| way.name == name);
             let of = &way.map(|way| way.settings(&ways)).unwrap_or_default();
             let name = if way.is_some() { name } else { "" };
-            Sheet { title: "channel", action: "/settings/way", name, settings: WAY, of, typed, error }.show(view)
+            Sheet { title: "channel", action: "/settings/way", name, settings: WAY, of, typed, error }
+                .show(view)
         }
     })
 }

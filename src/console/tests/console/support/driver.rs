@@ -152,7 +152,10 @@ impl Driver {
             if seen.contains(text) {
                 return;
             }
-            assert!(Instant::now() < deadline, "timed out waiting for {css} to show {text:?}; it shows\n{seen}");
+            assert!(
+                Instant::now() < deadline,
+                "timed out waiting for {css} to show {text:?}; it shows\n{seen}"
+            );
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -201,7 +204,10 @@ impl Driver {
             if good(&seen) {
                 return;
             }
-            assert!(Instant::now() < deadline, "timed out after {limit:?} waiting until {what}; the script returned {seen}");
+            assert!(
+                Instant::now() < deadline,
+                "timed out after {limit:?} waiting until {what}; the script returned {seen}"
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

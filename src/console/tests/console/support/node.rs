@@ -129,7 +129,10 @@ impl World {
     pub(crate) async fn password(&self) -> String {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         while self.db.rows("SELECT COUNT(*) FROM tuser").await.unwrap() != ["1"] {
-            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the first user to be created");
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "timed out waiting for the first user to be created"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         std::fs::read_to_string(self.dir.path().join("admin.password")).unwrap().trim().to_owned()
@@ -145,7 +148,10 @@ impl World {
             {
                 return;
             }
-            assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the console to become writable");
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "timed out waiting for the console to become writable"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -195,7 +201,10 @@ fn routes(agent: Agent) -> Router {
 /// Mocks the backup destination test, which succeeds for only one destination.
 async fn look(body: Bytes) -> Json<Value> {
     let asked: Value = serde_json::from_slice(&body).unwrap();
-    assert!(asked["look"] == true, "the console must only test the destination, not create a backup: {asked}");
+    assert!(
+        asked["look"] == true,
+        "the console must only test the destination, not create a backup: {asked}"
+    );
     Json(match asked["folder"].as_str() {
         Some("s3://site/elpis") => json!({ "done": "s3://site/elpis can be used" }),
         _ => json!({ "failed": "its <drive> is gone" }),

@@ -94,7 +94,11 @@ async fn keep_up(data: &Path, entries: &mut [Entry]) -> Result<()> {
         if is_open(entry, next)
             && let Saved::Gap(why) = backup::save(data, entry, &readers, next.flatten()).await.plain()?
         {
-            tracing::warn!(backup = entry.id, why, "changes made after this backup can no longer be archived");
+            tracing::warn!(
+                backup = entry.id,
+                why,
+                "changes made after this backup can no longer be archived"
+            );
         }
     }
     Ok(())

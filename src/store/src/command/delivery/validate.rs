@@ -63,11 +63,9 @@ fn certificates(pem: &str) -> Result<(), String> {
         added.ok_or_else(|| format!("certificate {} is damaged or incomplete", index + 1))?;
     }
     if roots.is_empty() {
-        return Err(
-            "the text contains no certificate in PEM format, which begins with -----BEGIN \
+        return Err("the text contains no certificate in PEM format, which begins with -----BEGIN \
              CERTIFICATE-----"
-                .to_owned(),
-        );
+            .to_owned());
     }
     Ok(())
 }
@@ -108,9 +106,8 @@ pub(super) fn proxy(typed: &str) -> Result<String, String> {
     }
     let url = validate_url(&if text.contains("://") { text } else { format!("http://{text}") });
     let url = url.ok().filter(|url| url.path() == "/" && url.query().is_none());
-    let url = url.ok_or(
-        "use http://HOST:PORT or https://HOST:PORT. SOCKS proxies and PAC files are not supported",
-    )?;
+    let url = url
+        .ok_or("use http://HOST:PORT or https://HOST:PORT. SOCKS proxies and PAC files are not supported")?;
     Ok(url.origin().ascii_serialization())
 }
 

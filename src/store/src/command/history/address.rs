@@ -78,10 +78,14 @@ impl History {
             !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c))
         };
         if !plain(user, "-_.") || user.len() > 80 {
-            return Err(format!("the user is missing or invalid (allowed: letters, digits, -, _ and .); {like}"));
+            return Err(format!(
+                "the user is missing or invalid (allowed: letters, digits, -, _ and .); {like}"
+            ));
         }
         if !plain(name, "-_") || name.len() > 64 {
-            return Err(format!("the database name is missing or invalid (allowed: letters, digits, - and _); {like}"));
+            return Err(format!(
+                "the database name is missing or invalid (allowed: letters, digits, - and _); {like}"
+            ));
         }
         let (host, port) = match server.rsplit_once(':') {
             // An IPv6 address is enclosed in brackets.
@@ -91,10 +95,9 @@ impl History {
             _ => (server, 3306),
         };
         if host == HERE {
-            return Err(
-                "this host name is reserved; to run the history database on the nodes, enter only \
-                 \"here\"".into(),
-            );
+            return Err("this host name is reserved; to run the history database on the nodes, enter only \
+                 \"here\""
+                .into());
         }
         if !plain(host, "-_.:[]") {
             return Err(format!("the host is missing or invalid; {like}"));

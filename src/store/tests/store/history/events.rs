@@ -121,7 +121,10 @@ async fn events_of_both_databases_are_read_as_those_of_one() {
     same("after archiving").await;
     let store = world.main.store().await.unwrap();
     let list = store.event_list(&EventFilter { limit: 90, ..EventFilter::default() }).await.unwrap();
-    assert!(!list.went_back && list.rows.iter().all(|row| !row.moved), "the newest events should come from the main database");
+    assert!(
+        !list.went_back && list.rows.iter().all(|row| !row.moved),
+        "the newest events should come from the main database"
+    );
     let all = store.event_list(&EventFilter { limit: 900, ..EventFilter::default() }).await.unwrap();
     assert_eq!((all.went_back, all.rows.iter().filter(|row| row.moved).count()), (true, count as usize - 6));
     let progress = world.progress().await;
@@ -172,10 +175,18 @@ async fn what_people_work_on_stays_and_follows_its_copy() {
     world.main.execute("UPDATE tmodule_state SET status=0 WHERE id_agent_module=5").await.unwrap();
     world.run(NOW + 4 * DAY).await.unwrap();
     world.run(NOW + 6 * DAY).await.unwrap();
-    assert_eq!(world.main.rows(few).await.unwrap(), ["5|1"], "an event with a note should stay in the main database");
+    assert_eq!(
+        world.main.rows(few).await.unwrap(),
+        ["5|1"],
+        "an event with a note should stay in the main database"
+    );
     assert_eq!(world.old.rows(few).await.unwrap(), ["4|1", "5|1", "6|0", "7|1"]);
     let five = "SELECT event FROM tevent WHERE id_agent_module=5";
-    assert_eq!(world.main.rows(five).await.unwrap(), ["down"], "the module's last state change should stay in the main database");
+    assert_eq!(
+        world.main.rows(five).await.unwrap(),
+        ["down"],
+        "the module's last state change should stay in the main database"
+    );
 
     // A deleted module has no state to preserve.
     world.main.execute("DELETE FROM tmodule_state WHERE id_agent_module=5").await.unwrap();
@@ -226,7 +237,11 @@ async fn ended_at_any_step_events_go_on_and_none_is_lost_or_doubled() {
     assert_eq!(world.all_events().await, before);
     assert_eq!(world.events(&world.old, &old).await, count, "each event should be archived exactly once");
     let moved = format!("utimestamp<{}", NOW - 26 * DAY);
-    assert_eq!(world.events(&world.main, &moved).await, 6, "all eligible events should have left the main database");
+    assert_eq!(
+        world.events(&world.main, &moved).await,
+        6,
+        "all eligible events should have left the main database"
+    );
 }
 
 #[tokio::test]
@@ -236,7 +251,11 @@ async fn both_sides_delete_by_their_own_days_and_none_that_has_not_moved() {
     let purge = Writer::of_job("purge", 1);
     world.store.register(&purge).await.unwrap();
     world.store.purge(&purge, NOW).await.unwrap();
-    assert_eq!(world.events(&world.main, "1").await, before, "the purge must not delete events before they are archived");
+    assert_eq!(
+        world.events(&world.main, "1").await,
+        before,
+        "the purge must not delete events before they are archived"
+    );
     // Simulate a cluster restored from a backup, which archives nothing until an operator re-enables
     // archiving.
     let young = format!("utimestamp>={}", NOW - 30 * DAY);
@@ -326,7 +345,10 @@ async fn without_the_server_recent_events_are_there_and_old_ones_are_said_to_be_
     let store = world.main.store().await.unwrap();
     let asked = Instant::now();
     let recent = Window::new((NOW - 20 * DAY, NOW), NOW, 50).unwrap();
-    assert!(!store.past().past(&module(3), recent).await.unwrap().away, "a recent window should not need the history database");
+    assert!(
+        !store.past().past(&module(3), recent).await.unwrap().away,
+        "a recent window should not need the history database"
+    );
     let list =
         async |limit| store.event_list(&EventFilter { limit, ..EventFilter::default() }).await.unwrap();
     assert!(!list(50).await.away);

@@ -53,9 +53,11 @@ pub(super) fn result(group: &[Outgoing], outcome: Outcome, at_most_once: bool, n
             let result = format!("not delivered to {}: {}", retry.pending.join(", "), retry.reason);
             (Fate::Sent(now_ms), result, Vec::new())
         }
-        Outcome::Retry(retry) if failing_ms(group, now_ms) > GIVE_UP_AFTER_MS => {
-            (Fate::Failed, format!("delivery abandoned after 24 hours: {}", retry.reason), or_previous(retry.pending))
-        }
+        Outcome::Retry(retry) if failing_ms(group, now_ms) > GIVE_UP_AFTER_MS => (
+            Fate::Failed,
+            format!("delivery abandoned after 24 hours: {}", retry.reason),
+            or_previous(retry.pending),
+        ),
         Outcome::Retry(Retry { reason, maybe_delivered, after, pending }) => {
             let tries = group.iter().map(|message| message.tries).max().unwrap_or(0);
             let backoff_ms = (FIRST_DELAY_MS << tries.min(10)).min(MAX_DELAY_MS);

@@ -54,7 +54,10 @@ impl Seen {
             match was.map(|was| was.live) {
                 None => news.push((Severity::Informational, format!("{name} joined the cluster"))),
                 Some(true) if !node.live => {
-                    news.push((Severity::Critical, format!("{name} is down: other nodes are taking over its work")));
+                    news.push((
+                        Severity::Critical,
+                        format!("{name} is down: other nodes are taking over its work"),
+                    ));
                 }
                 Some(false) if node.live => news.push((Severity::Normal, format!("{name} is back online"))),
                 Some(true) if was.is_some_and(|was| was.session != node.session) => {
@@ -67,8 +70,11 @@ impl Seen {
             news.push((Severity::Informational, format!("{} left the cluster", node.name)));
         }
         if self.master != before.master && self.master != 0 {
-            let text =
-                format!("{} is now the master (previously {})", self.name(self.master), before.name(before.master));
+            let text = format!(
+                "{} is now the master (previously {})",
+                self.name(self.master),
+                before.name(before.master)
+            );
             news.push((Severity::Informational, text));
         }
         if self.primary != before.primary && self.primary != 0 {

@@ -129,8 +129,7 @@ impl NodeModules<'_, '_> {
     }
 
     fn maintenance(&mut self) {
-        let description =
-            "How long the node has been drained or updating; failures on it are ignored during that \
+        let description = "How long the node has been drained or updating; failures on it are ignored during that \
              time";
         let definition = numeric(self.name("maintenance"), description, "min", ("", "120.."));
         let (minutes, note) = match self.in_maintenance {
@@ -259,7 +258,11 @@ impl NodeModules<'_, '_> {
             return self.missing(Role::Console, definition);
         };
         let days = (expires - self.report.now).div_euclid(86_400);
-        self.report.add(definition, capped(days as f64, None), if days < 0 { "The certificate has expired" } else { "" });
+        self.report.add(
+            definition,
+            capped(days as f64, None),
+            if days < 0 { "The certificate has expired" } else { "" },
+        );
     }
 
     fn metric<T>(&self, role: Role, read: impl Fn(&ServiceMetrics) -> Option<T>) -> Option<T> {

@@ -197,7 +197,10 @@ fn maintenance_is_no_problem_until_it_lasts_two_hours() {
         assert_eq!(cluster.run_for(7200), NONE);
         assert_eq!(cluster.run_for(5), ["critical Node n2: maintenance"]);
         cluster.node(3)["state"] = json!("down");
-        assert!(cluster.run_for(10).contains(&"critical Node n3".to_owned()), "failures of other nodes are still reported");
+        assert!(
+            cluster.run_for(10).contains(&"critical Node n3".to_owned()),
+            "failures of other nodes are still reported"
+        );
     }
 }
 

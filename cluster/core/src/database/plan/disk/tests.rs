@@ -61,11 +61,7 @@ fn a_primary_that_writes_nothing_is_not_replaced_by_itself() {
     world.group.apply(&Entry::Single { epoch: 1 }).unwrap();
     (world.writes, world.connected) = (false, [2].into());
     world.run(120_000, [9, 9, 9]);
-    assert_eq!(
-        (world.group.epoch, world.moves),
-        (1, vec![]),
-        "clients and replicas keep their connections"
-    );
+    assert_eq!((world.group.epoch, world.moves), (1, vec![]), "clients and replicas keep their connections");
 }
 
 #[test]
