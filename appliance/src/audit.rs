@@ -1,7 +1,7 @@
 //! Hardening audit: evaluates a snapshot of the running system and gives one result per check. Performs no
 //! I/O.
 
-use crate::owners::{PLACES, SECRETS};
+use crate::permissions::{PLACES, SECRETS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The result of one audit check.

@@ -1,6 +1,6 @@
 //! Disk selection, partition layout and boot sectors for the installer. Performs no I/O.
 
-use crate::choice::Choice;
+use crate::install_target::Choice;
 use serde::Deserialize;
 
 const MIB: u64 = 1_048_576;
@@ -254,7 +254,7 @@ pub fn grub_variables(pairs: &[(&str, &str)]) -> Vec<u8> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::choice::choice_of;
+    use crate::install_target::choice_of;
 
     const LISTED: &str = r#"{"blockdevices": [
       {"name":"loop0","type":"loop","size":111,"ro":true,"model":null,"pttype":null,"fstype":"squashfs","label":null,

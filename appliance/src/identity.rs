@@ -1,6 +1,6 @@
 //! The node name, which is generated once and stored on the state disk.
 
-use elpis_node_api::durable::write_whole;
+use elpis_node_api::atomic_file::write_whole;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, Read};

@@ -3,17 +3,17 @@
 //! This crate neither queries a node nor changes the system. It makes the decisions, and the binary executes
 //! them.
 
-pub mod answers;
 pub mod audit;
-pub mod choice;
+pub mod boot_config;
 pub mod disk;
 pub mod encryption;
 pub mod identity;
 pub mod install;
+pub mod install_target;
 pub mod iso9660;
-pub mod keys;
-pub mod medium;
-pub mod owners;
+pub mod keybindings;
+pub mod manifest;
+pub mod permissions;
 pub mod screen;
 pub mod slots;
 pub mod view;

@@ -1,7 +1,7 @@
 //! Renders the 80x24 status screen, for the local display and the serial port.
 
 use crate::view::{Facts, Level, headline, lines};
-use elpis_cluster::agent::Status;
+use elpis_cluster::daemon::Status;
 use ratatui::Frame;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};

@@ -1,7 +1,7 @@
 //! Contents of the status screen: describes the state of the machine as text. Performs no I/O.
 
 use crate::encryption::Locked;
-use elpis_cluster::agent::{NodeLine, Status};
+use elpis_cluster::daemon::{NodeLine, Status};
 use elpis_node_api::Role;
 use std::path::Path;
 

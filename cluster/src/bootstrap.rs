@@ -16,24 +16,24 @@
 //! peer has proven the code, nothing else is requested from it and nothing about it is stored.
 
 mod accept;
+mod admission;
+mod candidate;
 mod checks;
-mod code;
-mod host;
 mod joiner;
 mod leave;
-mod waits;
-mod wire;
+mod proof;
+mod protocol;
 
 pub use accept::accept;
-pub(crate) use host::{Door, serve};
+pub(crate) use admission::{Door, serve};
+pub use candidate::{Guest, own_words, stop_waiting, wait};
+pub(crate) use candidate::{Waits, serve_host};
 pub use joiner::join;
 pub use leave::{against_replacement, drain, find, remove, undrain};
-pub use waits::{Guest, own_words, stop_waiting, wait};
-pub(crate) use waits::{Waits, serve_host};
 
+use crate::join_code::{self, BadCode};
 use crate::raft_node::{NodeError, RaftNode};
 use crate::state::Command;
-use crate::words::{self, BadCode};
 
 /// Lifetime of a join code, in milliseconds of cluster time.
 pub const OPEN_MS: i64 = 60 * 60 * 1000;
@@ -170,8 +170,8 @@ pub async fn add_node(node: &RaftNode) -> Result<JoinWords, JoinError> {
 
 async fn open(node: &RaftNode, replaces: Option<u64>) -> Result<JoinWords, JoinError> {
     let inner = node.inner();
-    let bits = code::new_bits()?;
-    let key = code::derive(bits, &inner.snapshot().uuid).await?;
+    let bits = proof::new_bits()?;
+    let key = proof::derive(bits, &inner.snapshot().uuid).await?;
     let name: String = crate::identity::new_uuid().map_err(NodeError::from)?.chars().take(8).collect();
     let now_ms = inner.cluster_time_ms().await;
     let expires_ms = now_ms.saturating_add(OPEN_MS);
@@ -184,5 +184,5 @@ async fn open(node: &RaftNode, replaces: Option<u64>) -> Result<JoinWords, JoinE
     // Prefer the address in the replicated state: it is the current one, which the other nodes use.
     let known = inner.snapshot().nodes.get(&node.id()).map(|node| node.address.clone());
     let address = known.unwrap_or_else(|| node.config().advertise.clone());
-    Ok(JoinWords { words: words::encode(bits), expires_ms, address })
+    Ok(JoinWords { words: join_code::encode(bits), expires_ms, address })
 }

@@ -189,7 +189,7 @@ fn read_place(path: &Path, body: &[u8]) -> Result<Place, IdentityError> {
 
 /// Writes a file atomically, accessible only to its owner.
 pub(crate) fn write_whole(path: &Path, body: &[u8]) -> std::io::Result<()> {
-    elpis_node_api::durable::write_whole(path, body, 0o600)
+    elpis_node_api::atomic_file::write_whole(path, body, 0o600)
 }
 
 /// Generates a random (version 4) UUID.

@@ -3,10 +3,11 @@
 //! The decision logic is pure and lives in `elpis-cluster-core`. This crate runs it with openraft, sockets,
 //! files and clocks.
 
-pub mod agent;
 pub mod beacon;
 pub mod bootstrap;
+pub mod daemon;
 pub mod identity;
+pub mod join_code;
 pub mod key;
 pub mod log_store;
 pub mod network;
@@ -15,6 +16,7 @@ pub mod recovery;
 pub mod state_machine;
 pub mod tls;
 pub mod types;
-pub mod words;
 
-pub use elpis_cluster_core::{database, duties, leader, lease, plan, planted, profile, quiet, state, update};
+pub use elpis_cluster_core::{
+    capabilities, database, leader, lease, mutants, plan, profile, state, update, vote_delay,
+};

@@ -4,7 +4,7 @@
 //! Each record starts with a version byte (`RECORD_VERSION`). The rest is JSON, so that later versions can
 //! add fields.
 
-use crate::planted;
+use crate::mutants;
 use crate::types::{Config, TypeConfig};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
@@ -272,7 +272,7 @@ impl<C: Config> RaftLogStorage<C> for LogStore<C> {
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
         let durability =
-            if planted::on("vote-not-synced") { Durability::None } else { Durability::Immediate };
+            if mutants::on("vote-not-synced") { Durability::None } else { Durability::Immediate };
         self.put("vote", vote, durability).await
     }
 

@@ -1,27 +1,27 @@
 //! This node's part of the Raft group: the interface that the node daemon uses.
 
-mod asks;
 mod error;
 mod in_term;
-mod keeper;
 mod members;
 mod propose;
+mod reconcile;
+mod rpc;
 mod service;
 mod view;
 
-pub(crate) use asks::{ASK, PIN, call_frame};
 pub use error::NodeError;
 pub use members::MemberChange;
+pub(crate) use rpc::{ASK, PIN, call_frame};
 pub use view::{Elected, RaftView, raft_view_of};
 
 use crate::identity::{Identity, Place};
 use crate::log_store::LogStore;
 use crate::network::{Factory, Kind, Lane, Peers, serve};
 use crate::profile::{Change, Kept, Profile};
-use crate::quiet::Quiet;
 use crate::state::{Applied, ClusterState, Command};
 use crate::state_machine::StateMachine;
 use crate::types::{FIRST_NODE, Timings, TypeConfig, boot_ms, monotonic_ms};
+use crate::vote_delay::Quiet;
 use futures_util::future::BoxFuture;
 use openraft::{BasicNode, Raft, SnapshotPolicy};
 use std::collections::BTreeMap;
@@ -178,7 +178,7 @@ impl RaftNode {
         let tasks = TaskTracker::new();
         tasks.spawn(serve(listener, server_config, Arc::clone(&inner), tasks.clone(), token.clone()));
         tasks.spawn(view::watch_elections(Arc::clone(&inner), token.clone()));
-        tasks.spawn(keeper::keep(Arc::clone(&inner), token.clone()));
+        tasks.spawn(reconcile::keep(Arc::clone(&inner), token.clone()));
         let wait = Duration::from_millis(quiet.stands_in_ms(now, sole));
         if wait.is_zero() {
             inner.raft.runtime_config().elect(true);
@@ -412,5 +412,5 @@ pub fn raft_config(cluster: &str, timings: &Timings) -> openraft::Config {
 }
 
 fn remove_log(config: &Config) -> Result<(), NodeError> {
-    Ok(elpis_node_api::durable::remove(&config.data_dir.join("raft.redb"))?)
+    Ok(elpis_node_api::atomic_file::remove(&config.data_dir.join("raft.redb"))?)
 }

@@ -16,9 +16,9 @@
 //! store is kept as `raft.redb.before-recovery-N`. A node of the old generation that returns records an
 //! [`Eviction`] and serves nothing.
 
-mod given_up;
+mod evicted;
 
-pub use given_up::GivenUp;
+pub use evicted::GivenUp;
 
 use crate::identity::{Identity, IdentityError, Place, write_whole};
 use crate::log_store::LogStore;

@@ -1,6 +1,6 @@
 use super::*;
 use crate::encryption::Unlock;
-use elpis_cluster::agent::{DatabaseLine, MajorityLine, ProfileLine, Shards, WaitLine};
+use elpis_cluster::daemon::{DatabaseLine, MajorityLine, ProfileLine, Shards, WaitLine};
 
 fn facts() -> Facts {
     Facts { address: Some("10.0.2.15".into()), name: Some("kite-4412".into()), ..Facts::default() }

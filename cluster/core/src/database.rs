@@ -7,17 +7,17 @@
 //! Commands describe a target state, not a step, so the next leader can safely repeat any of them. The
 //! simulator runs the same code against servers that model the measured behaviour of MariaDB.
 
+mod binlog_purge;
+mod disk_space;
 mod group;
-mod logs;
-mod pace;
+mod lost_primary;
 mod plan;
-mod room;
 mod supervise;
-mod wait;
+mod throttle;
 
+pub use binlog_purge::{Applied, BinaryLog, Note, Notes, Patience, applied};
+pub use disk_space::{Disk, Disks, Logs, Reserve, Room, reserve, reserve_bytes};
 pub use group::{Entry, Group, Member, Mode, Moved, Refused};
-pub use logs::{Applied, BinaryLog, Note, Notes, Patience, applied};
+pub use lost_primary::{Seen, Unfit, Wait, may_adopt, waits};
 pub use plan::{Order, Plan, Planner, Reach, Report};
-pub use room::{Disk, Disks, Logs, Reserve, Room, reserve, reserve_bytes};
 pub use supervise::{Action, Local, Memory, supervise};
-pub use wait::{Seen, Unfit, Wait, may_adopt, waits};

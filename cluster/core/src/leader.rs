@@ -5,11 +5,11 @@
 //! state, and return a grant or one command to propose. The caller keeps at most one such command in flight.
 
 mod moves;
+mod profile_change;
 mod roles;
 mod time;
-mod timing;
 
-use crate::duties::Duties;
+use crate::capabilities::Duties;
 use crate::lease::{Grant, Granter, LeaseTimings, Renewal, Standing, VERSION};
 use crate::plan::Knowledge;
 use crate::profile::{Profile, Shown};

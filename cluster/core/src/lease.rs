@@ -7,8 +7,8 @@
 //! *lease validity*, and the time that others wait for it to end is the *election delay*. Each is given by a
 //! profile; see [`crate::profile`].
 
-use crate::duties::Duties;
-use crate::planted;
+use crate::capabilities::Duties;
+use crate::mutants;
 use crate::profile::{Profile, Shown};
 use crate::raft_view::RaftView;
 use elpis_node_api::NodeId;
@@ -191,7 +191,7 @@ impl Holder {
         } else if view.is_leader {
             let acked = view.last_quorum_acked_boot_ms.filter(|_| view.first_entry_applied);
             let until = acked.map_or(0, |at| at + self.claim.quorum_ms());
-            let kept = if planted::on("earlier-grant-kept") { self.held.until_boot_ms } else { 0 };
+            let kept = if mutants::on("earlier-grant-kept") { self.held.until_boot_ms } else { 0 };
             self.leader = self.leader.max((view.term, view.leader.unwrap_or(0)));
             self.held = Held { session: session.unwrap_or(0), until_boot_ms: until.max(kept) };
         }
@@ -285,7 +285,7 @@ impl Granter {
         if !view.first_entry_applied {
             return Err("the new leader has not applied the first entry of its term yet");
         }
-        if view.transferring && !planted::on("grant-in-transfer-term") {
+        if view.transferring && !mutants::on("grant-in-transfer-term") {
             return Err("the leader is transferring leadership");
         }
         match view.last_quorum_acked_boot_ms {
@@ -351,11 +351,11 @@ impl Granter {
         let missing = 2 * self.patience.renew_ms;
         let up = peer.up.map_or(elected, |(_, at)| at);
         let since_seen = now - peer.seen.unwrap_or(elected);
-        if planted::on("no-lease-wait") && since_seen > missing {
+        if mutants::on("no-lease-wait") && since_seen > missing {
             return true;
         }
         let wait = if view.predecessor == Some(node) {
-            if planted::on("predecessor-one-renewal") {
+            if mutants::on("predecessor-one-renewal") {
                 self.patience.renew_ms
             } else {
                 self.patience.predecessor_after_ms()

@@ -2,15 +2,15 @@
 //! ownership, the location of the primary database, and the order of updates. `elpis-cluster` carries out
 //! these decisions, and the simulator runs both crates.
 
+pub mod capabilities;
 pub mod database;
-pub mod duties;
 pub mod leader;
 pub mod lease;
+pub mod mutants;
 pub mod plan;
-pub mod planted;
 pub mod profile;
-pub mod quiet;
 pub mod raft_view;
 pub mod state;
 pub mod timings;
 pub mod update;
+pub mod vote_delay;

@@ -36,9 +36,9 @@
 //! replaces it. A node that starts with an old state therefore does not revert to a shorter election delay
 //! after it has reported a longer one.
 
-pub mod margins;
+pub mod headroom;
 
-use crate::planted;
+use crate::mutants;
 use crate::timings::Timings;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
@@ -237,12 +237,12 @@ pub fn next(
         };
         let heard: BTreeSet<NodeId> = members.union(raft).filter(is_patient).copied().collect();
         let all = members.is_subset(&heard) && raft.is_subset(&heard);
-        let heard = if planted::on("claim-before-all") { members.clone() } else { heard };
-        return (all || planted::on("claim-before-all")).then_some(Change::Claim { step, heard });
+        let heard = if mutants::on("claim-before-all") { members.clone() } else { heard };
+        return (all || mutants::on("claim-before-all")).then_some(Change::Claim { step, heard });
     }
     let longest = crate::lease::LeaseTimings::of(agreed.patience);
     let over = passed_ms > longest.expired_after_ms().max(longest.predecessor_after_ms());
-    let due = agreed.wanted < agreed.patience && (over || planted::on("impatient-at-once"));
+    let due = agreed.wanted < agreed.patience && (over || mutants::on("impatient-at-once"));
     due.then_some(Change::Patience { step })
 }
 

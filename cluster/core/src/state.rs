@@ -11,8 +11,8 @@ mod addresses;
 mod apply;
 mod command;
 pub mod history;
-mod hold;
-mod recovered;
+mod hold_down;
+mod recovery;
 pub mod roles;
 mod shards;
 #[doc(hidden)]
@@ -21,8 +21,8 @@ pub mod testing;
 pub use addresses::MAX_ADDRESSES;
 pub use command::{Applied, Command, FORMAT, Failover, Refused, Secret};
 pub use history::History;
-pub use hold::{HOLD_FORGET_MS, HOLD_MAX_MS, HOLD_MIN_MS, Hold};
-pub use recovered::{INDEX_JUMP, JUMP, audit as recovery_audit};
+pub use hold_down::{HOLD_FORGET_MS, HOLD_MAX_MS, HOLD_MIN_MS, Hold};
+pub use recovery::{INDEX_JUMP, JUMP, audit as recovery_audit};
 pub use roles::Roles;
 pub use shards::{Shard, Shards};
 

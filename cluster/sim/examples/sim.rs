@@ -28,8 +28,8 @@ fn main() -> ExitCode {
             }
             "--planted" => {
                 let names: &[&str] = match database {
-                    true => &elpis_cluster::planted::DATABASE,
-                    false => &elpis_cluster::planted::NAMES,
+                    true => &elpis_cluster::mutants::DATABASE,
+                    false => &elpis_cluster::mutants::NAMES,
                 };
                 println!("{}", names.join("\n"));
                 return ExitCode::SUCCESS;

@@ -5,7 +5,7 @@
 //! There is deliberately no slot key: a slot that is recorded twice must be reported as a violation, not
 //! rejected.
 
-use crate::rt::{place, sleep_us, spawn_at, virtual_ms};
+use crate::runtime::{place, sleep_us, spawn_at, virtual_ms};
 use crate::world::world;
 use elpis_node_api::NodeId;
 use std::collections::BTreeMap;

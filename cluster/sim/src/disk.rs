@@ -1,7 +1,7 @@
 //! Simulated disk for redb. Unsynced writes may be lost or torn in a crash.
 
 use crate::node;
-use crate::rt::spawn_at;
+use crate::runtime::spawn_at;
 use crate::world::Rng;
 use redb::StorageBackend;
 use std::collections::BTreeSet;

@@ -1,9 +1,9 @@
 //! Random fault injection and recovery.
 
-use crate::directed;
 use crate::node::{self, host, running};
-use crate::rt::{sleep_ms, spawn_at, virtual_ms};
-use crate::server::Server;
+use crate::runtime::{sleep_ms, spawn_at, virtual_ms};
+use crate::service::Server;
+use crate::targeted_faults;
 use crate::world::world;
 use crate::{Group, leader};
 use elpis_cluster::state::Command;
@@ -22,7 +22,7 @@ pub(crate) async fn run(group: &Group, until_ms: u64) {
         }
         world(|w| w.faults += 1);
         if world(|w| w.rng.chance(40)) {
-            directed::any(group).await;
+            targeted_faults::any(group).await;
         } else {
             any(group);
         }
@@ -222,7 +222,7 @@ fn drain(hosts: Vec<usize>, node: NodeId, ms: u64) {
 /// Handles a granted vote. If such a fault is planned, kills the voter immediately and isolates its
 /// candidate.
 pub(crate) fn voted(voter: usize, candidate: NodeId) {
-    let Some((group, back)) = directed::vote_plan() else { return };
+    let Some((group, back)) = targeted_faults::vote_plan() else { return };
     spawn_at(0, async move {
         let candidate = world(|w| w.hosts.get(&candidate).copied().unwrap_or(0));
         world(|w| w.note(|| format!("host {voter} crashes right after voting for host {candidate}")));

@@ -6,8 +6,8 @@
 //! faults are cleared. Raft is modelled as a single register here; the rest of this crate simulates Raft
 //! itself.
 
-mod act;
 mod faults;
+mod supervisor;
 
 use crate::mariadb::Servers;
 use crate::world::Rng;

@@ -6,18 +6,18 @@
 //! over at least 112 seconds, and then all faults are cleared.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // test tooling reports failures by panicking
 
-mod check;
 mod db;
-mod directed;
 mod disk;
 mod faults;
 pub mod group;
+mod invariants;
 pub mod mariadb;
 mod net;
 mod node;
-mod rt;
-mod server;
+mod runtime;
+mod service;
 mod state;
+mod targeted_faults;
 mod world;
 
 use elpis_cluster::profile::{Change, Kept, Profile};
@@ -26,7 +26,7 @@ use elpis_cluster::types::{Config, FIRST_NODE, Outcome, Proposal};
 use futures_util::future::BoxFuture;
 use node::running;
 use openraft::{AsyncRuntime, BasicNode, ChangeMembers};
-use rt::{Rt, place, sleep_ms, sleep_us, spawn_at, virtual_ms};
+use runtime::{Rt, place, sleep_ms, sleep_us, spawn_at, virtual_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use world::world;
@@ -140,12 +140,12 @@ impl std::fmt::Display for Report {
 pub fn run(seed: u64, verbose: bool) -> Report {
     world::begin(seed, verbose);
     let mut rt = Rt::with_seed(seed);
-    let (healed_ms, virtual_ms) = rt.block_on(rt::with_locals(async {
+    let (healed_ms, virtual_ms) = rt.block_on(runtime::with_locals(async {
         let healed = life().await;
         (healed, virtual_ms())
     }));
     node::forget_all();
-    server::stop_all();
+    service::stop_all();
     drop(rt);
     let world = world::end();
     Report {

@@ -2,7 +2,7 @@
 
 use crate::SimConfig;
 use crate::node::{Node, running};
-use crate::rt::{Rt, place, sleep_us, spawn_at};
+use crate::runtime::{Rt, place, sleep_us, spawn_at};
 use crate::world::world;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;

@@ -3,21 +3,21 @@
 
 use crate::disk::SharedDisk;
 use crate::net::{Factory, NetFail, call};
-use crate::rt::{Rt, place, sleep_ms, sleep_us, spawn_at, spawn_local_at};
-use crate::server::Server;
+use crate::runtime::{Rt, place, sleep_ms, sleep_us, spawn_at, spawn_local_at};
+use crate::service::Server;
 use crate::state::Checked;
 use crate::world::{HOSTS, world};
 use crate::{SimConfig, Timing};
-use elpis_cluster::duties::Duties;
+use elpis_cluster::capabilities::Duties;
 use elpis_cluster::leader::{Leader, Now};
 use elpis_cluster::lease::{Grant, Granter, Holder, LeaseTimings, Renewal, VERSION};
 use elpis_cluster::log_store::LogStore;
 use elpis_cluster::profile::{self, Profile, Shown};
-use elpis_cluster::quiet::Quiet;
 use elpis_cluster::raft_node::{Elected, RaftView, raft_config, raft_view_of};
 use elpis_cluster::state::{ClusterState, Command};
 use elpis_cluster::state_machine::StateMachine;
 use elpis_cluster::types::Proposal;
+use elpis_cluster::vote_delay::Quiet;
 use elpis_node_api::{Lease, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ClientWriteResponse;

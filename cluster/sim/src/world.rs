@@ -1,9 +1,9 @@
 //! The simulated environment of the nodes (processes, clocks and links), which also collects the trace and
 //! the violations.
 
-use crate::check::Check;
 use crate::db::Db;
-use crate::rt::{virtual_ms, virtual_ns};
+use crate::invariants::Check;
+use crate::runtime::{virtual_ms, virtual_ns};
 use elpis_node_api::NodeId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -2,15 +2,15 @@
 //! the machine's screen and receives its join request. If all checks pass, it sends the machine an address
 //! and a join code.
 
+use super::admission::{audit, clip};
 use super::checks::{Found, reasons};
-use super::code::{Role, Tie, derive, exporter};
-use super::host::{audit, clip};
 use super::joiner::{Steps, connect};
-use super::wire::{Going, Offer, Proof, Request, STEP, Welcome, receive, refuse, send};
+use super::proof::{Role, Tie, derive, exporter};
+use super::protocol::{Going, Offer, Proof, Request, STEP, Welcome, receive, refuse, send};
 use super::{JoinError, Progress, Step, add_node};
 use crate::raft_node::RaftNode;
 use crate::state::{JoinCode, Secret};
-use crate::{tls, words};
+use crate::{join_code, tls};
 use elpis_tls::spki_pin;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub async fn accept(
     progress: impl Fn(Progress) + Send + Sync,
 ) -> Result<String, JoinError> {
     let inner = node.inner();
-    let bits = words::decode(words)?;
+    let bits = join_code::decode(words)?;
     let mut steps = Steps::new(&progress);
     steps.begin(Step::Connect);
     let mut stream = connect(inner.identity(), address, tls::ALPN_ACCEPT).await?;

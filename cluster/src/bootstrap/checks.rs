@@ -1,6 +1,6 @@
 //! Admission checks for a joining node (pure). All failures are reported together.
 
-use super::wire::Request;
+use super::protocol::Request;
 use crate::state::{ClusterState, JoinCode, MAX_NODES, Node, NodeState, history};
 use crate::types::PROTOCOL;
 
@@ -42,7 +42,7 @@ pub(super) fn admitted_before<'a>(
 /// Returns a message for each failed check. An empty list means that the node can be admitted.
 pub(super) fn reasons(state: &ClusterState, found: &Found<'_>) -> Vec<String> {
     let request = found.request;
-    let mut reasons = super::wire::plain(request.reasons.clone());
+    let mut reasons = super::protocol::plain(request.reasons.clone());
     let again = admitted_before(state, request, found.spki).is_some();
     if !again {
         if found.code.tries == 0 {

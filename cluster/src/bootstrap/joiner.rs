@@ -1,13 +1,13 @@
 //! The joining node's side of a join.
 
-use super::code::{Role, Tie, derive, exporter};
-use super::wire::{Admitted, Proof, Request, STEP, Welcome, receive, send};
+use super::proof::{Role, Tie, derive, exporter};
+use super::protocol::{Admitted, Proof, Request, STEP, Welcome, receive, send};
 use super::{JoinError, Progress, Step};
 use crate::identity::{Identity, Place};
 use crate::key::ClusterKey;
 use crate::raft_node::{Config, NodeError, RaftNode};
 use crate::types::monotonic_ms;
-use crate::{tls, words};
+use crate::{join_code, tls};
 use elpis_tls::spki_pin;
 use rustls::pki_types::ServerName;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub async fn join(
     progress: impl Fn(Progress) + Send + Sync,
 ) -> Result<RaftNode, JoinError> {
     let mut steps = Steps::new(&progress);
-    let bits = words::decode(words)?;
+    let bits = join_code::decode(words)?;
     let mut reasons = Vec::new();
     if let Some(place) = &identity.place {
         reasons.push(NodeError::HasCluster(place.cluster.clone()).to_string());

@@ -1,8 +1,8 @@
 //! Client for requests to other members.
 
-mod former;
+mod key_lookup;
 mod link;
-mod relay;
+mod removed;
 
 use super::{CONNECT, GREETING_MAX, HANDSHAKE, Hello, Kind, NetError, read_frame, write_frame};
 use crate::identity::{Identity, Peer};

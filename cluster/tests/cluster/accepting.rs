@@ -3,11 +3,11 @@
 
 use crate::agents;
 use agents::{LIMIT, Node};
-use elpis_cluster::agent::AgentConfig;
-use elpis_cluster::agent::accounts::Admin;
-use elpis_cluster::agent::waiting::Newcomer;
+use elpis_cluster::daemon::AgentConfig;
+use elpis_cluster::daemon::accounts::Admin;
+use elpis_cluster::daemon::discovery::Newcomer;
 use elpis_cluster::identity::Identity;
-use elpis_cluster::{tls, words};
+use elpis_cluster::{join_code, tls};
 use elpis_node_api::{Method, SHARDS};
 use futures_util::future::BoxFuture;
 use rustls::pki_types::ServerName;
@@ -80,7 +80,7 @@ async fn until_words(node: &Node) -> String {
 async fn accept(member: &Node, address: &str, words: &str) -> String {
     let order = json!({"address": address, "words": words});
     member.ask(Method::POST, "/v1/cluster/accept", order).await.unwrap();
-    let over = |status: &elpis_cluster::agent::Status| {
+    let over = |status: &elpis_cluster::daemon::Status| {
         status.accept.as_ref().is_some_and(|one| one.progress.done || !one.progress.error.is_empty())
     };
     member.until("the invitation has finished", over).await.accept.unwrap().progress.error
@@ -111,7 +111,7 @@ impl Two {
 }
 
 fn wrong(words: &str) -> String {
-    words::encode(words::decode(words).unwrap() ^ 1)
+    join_code::encode(join_code::decode(words).unwrap() ^ 1)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,7 +138,7 @@ async fn a_machine_that_waits_is_heard_of_and_let_in_by_its_words() {
     // node.
     let order = json!({"address": address, "words": words});
     member.ask(Method::POST, "/v1/cluster/accept", order.clone()).await.unwrap();
-    let joins = |status: &elpis_cluster::agent::Status| {
+    let joins = |status: &elpis_cluster::daemon::Status| {
         status.accept.as_ref().is_some_and(|one| one.progress.step == "join")
     };
     let seen = member.until("the machine is joining", joins).await.accept.unwrap();
@@ -153,7 +153,7 @@ async fn a_machine_that_waits_is_heard_of_and_let_in_by_its_words() {
     let joins = Node::start(AgentConfig { newcomer: None, ..config });
     joins.until("the node responds", |status| status.state == "no-cluster").await;
     joins.ask(Method::POST, "/v1/cluster/join", json!({"address": host, "words": offered})).await.unwrap();
-    let done = |status: &elpis_cluster::agent::Status| {
+    let done = |status: &elpis_cluster::daemon::Status| {
         status.accept.as_ref().is_some_and(|one| one.progress.done) && status.waiting.is_empty()
     };
     let seen = member.until("the machine has joined", done).await;

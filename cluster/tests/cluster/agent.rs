@@ -3,8 +3,8 @@
 
 use crate::agents;
 use agents::{LIMIT, Node, three};
-use elpis_cluster::agent::accounts::{Maker, Order};
-use elpis_cluster::agent::{AgentError, run};
+use elpis_cluster::daemon::accounts::{Maker, Order};
+use elpis_cluster::daemon::{AgentError, run};
 use elpis_node_api::{Heartbeat, Hello, Link, Method, Role, SHARDS, VERSION, Welcome};
 use serde_json::{Value, json};
 use std::process::{Child, Command};

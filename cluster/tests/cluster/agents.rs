@@ -1,9 +1,9 @@
 //! Test harness: node daemons in this process, and a cluster of three of them.
 
 use crate::nodes::config;
-use elpis_cluster::agent::accounts::Maker;
-use elpis_cluster::agent::update::Machine;
-use elpis_cluster::agent::{AgentConfig, AgentError, Status, run};
+use elpis_cluster::daemon::accounts::Maker;
+use elpis_cluster::daemon::update::Machine;
+use elpis_cluster::daemon::{AgentConfig, AgentError, Status, run};
 use elpis_node_api::{Method, Role, SHARDS, request};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

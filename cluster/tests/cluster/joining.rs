@@ -3,10 +3,10 @@
 use crate::nodes;
 use elpis_cluster::bootstrap::{JoinError, Progress, add_node, drain, join, remove};
 use elpis_cluster::identity::Identity;
+use elpis_cluster::join_code;
 use elpis_cluster::raft_node::{Config, RaftNode};
 use elpis_cluster::state::{Command, NodeState};
 use elpis_cluster::tls;
-use elpis_cluster::words;
 use nodes::{config, free_port};
 use rustls::pki_types::ServerName;
 use std::net::TcpListener;
@@ -39,7 +39,7 @@ async fn enter(config: Config, address: &str, words: &str) -> Result<RaftNode, J
 
 /// Returns a code that is well-formed but wrong.
 fn wrong(words: &str) -> String {
-    words::encode(words::decode(words).unwrap() ^ 1)
+    join_code::encode(join_code::decode(words).unwrap() ^ 1)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

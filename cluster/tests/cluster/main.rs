@@ -2,11 +2,11 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // a panic fails the test
 
 mod accepting;
+mod address_change;
 mod agent;
 mod agents;
 mod joining;
-mod leading;
-mod moving;
+mod leadership;
 mod nodes;
 mod roles;
 mod three_nodes;

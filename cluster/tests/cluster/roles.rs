@@ -1,7 +1,7 @@
 //! Node roles: failing network servers, and roles that are switched while the cluster runs.
 
 use crate::agents::{Node, joined};
-use elpis_cluster::agent::Status;
+use elpis_cluster::daemon::Status;
 use elpis_node_api::{Link, Method, Role, SHARDS};
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -4,9 +4,9 @@
 use crate::agents;
 use agents::{LIMIT, Node, joined};
 use bytes::Bytes;
-use elpis_cluster::agent::Status;
-use elpis_cluster::agent::accounts::Maker;
-use elpis_cluster::agent::update::{Look, Machine};
+use elpis_cluster::daemon::Status;
+use elpis_cluster::daemon::accounts::Maker;
+use elpis_cluster::daemon::update::{Look, Machine};
 use elpis_cluster::update::Act;
 use elpis_node_api::{Method, upload};
 use http_body_util::Full;

@@ -6,20 +6,20 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod agent_name;
 mod decode;
-mod form;
-mod mend;
-mod name;
+mod fast_path;
 mod packed;
-mod plain;
+mod parser;
+mod repair;
 mod report;
 mod time;
 mod tree;
 
+pub use agent_name::agent_name_in;
 pub use decode::decode;
-pub use mend::read;
-pub use name::agent_name_in;
 pub use packed::{PackedModule, PackedReport};
+pub use repair::read;
 pub use report::{AgentReport, ReportItem, ReportModule, parse};
 pub use time::Clock;
 

@@ -1,6 +1,6 @@
 //! A report with owned fields. It is easier to construct and compare than a [`PackedReport`], but slower.
 
-use crate::{Limits, PackedReport, XmlError, form};
+use crate::{Limits, PackedReport, XmlError, parser};
 use std::borrow::Cow;
 
 /// A parsed report: header attributes and modules exactly as written. Validation and evaluation happen later.
@@ -74,7 +74,7 @@ impl ReportModule {
 
 /// Parses a decoded report.
 pub fn parse(text: &str, limits: &Limits) -> Result<AgentReport, XmlError> {
-    Ok(AgentReport::from(&form::parse(text, limits)?))
+    Ok(AgentReport::from(&parser::parse(text, limits)?))
 }
 
 impl From<&PackedReport> for AgentReport {

@@ -13,13 +13,13 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod ask;
-mod find;
-mod serve;
+mod allowlist;
+mod client;
+mod server;
 
-pub use ask::{Ran, Runner, look, run};
-pub use find::{Installed, installed};
-pub use serve::{Rules, serve};
+pub use allowlist::{Installed, installed};
+pub use client::{Ran, Runner, look, run};
+pub use server::{Rules, serve};
 
 use serde::{Deserialize, Serialize};
 

@@ -2,26 +2,26 @@
 //! created after the operation's permission check has passed.
 
 mod agents_password;
+mod audit_sync;
 mod certificates;
-mod copy;
 mod db;
 mod guard;
-pub(crate) mod limit;
 pub(crate) mod password;
+pub(crate) mod rate_limit;
 pub(crate) mod secrets;
 pub(crate) mod sessions;
 pub(crate) mod sign_in;
 
 pub(crate) use agents_password::keep_agents_password;
+pub(crate) use audit_sync::copy_cluster_audit;
 pub(crate) use certificates::keep_certificate;
-pub(crate) use copy::copy_cluster_audit;
 pub(crate) use db::Db;
 pub(crate) use guard::guarded;
 pub(crate) use sessions::Person;
 pub(crate) use sign_in::Filled;
 
 use crate::app::App;
-use crate::refusal::Refused;
+use crate::error::Refused;
 use aws_lc_rs::rand;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;

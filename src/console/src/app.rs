@@ -2,11 +2,11 @@
 
 use crate::ConsoleConfig;
 use crate::access::Db;
-use crate::access::limit::Limiter;
+use crate::access::rate_limit::Limiter;
 use crate::access::sessions::Sessions;
 use crate::health::Health;
 use crate::metrics::Metrics;
-use crate::status::NodeStatus;
+use crate::node_status::NodeStatus;
 use elpis_node_api::Link;
 use elpis_tls::Shown;
 use std::path::PathBuf;

@@ -4,8 +4,8 @@ use crate::access::sign_in::Nothing;
 use crate::access::{Caller, Filled};
 use crate::api::{Answer, read};
 use crate::app::App;
+use crate::error::Refused;
 use crate::pages::View;
-use crate::refusal::Refused;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -13,7 +13,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
 use elpis_store::Secret;
-use elpis_tls::given::{self, Facts, LONGEST};
+use elpis_tls::custom_cert::{self, Facts, LONGEST};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub(crate) struct Kept {
 async fn kept(caller: &Caller, app: &App) -> Result<Vec<Kept>, Refused> {
     let shown = app.shown.facts().0.sha256;
     let all = caller.store(app)?.certificates().await?.into_iter().filter_map(|(node, pem)| {
-        let facts = given::parse(pem.expose().as_bytes()).ok()?.facts;
+        let facts = custom_cert::parse(pem.expose().as_bytes()).ok()?.facts;
         Some(Kept { node, facts, pem })
     });
     Ok(all.filter(|kept| kept.facts.sha256 != shown).collect())
@@ -115,7 +115,7 @@ async fn give(caller: &Caller, app: &Arc<App>, given: Given) -> Result<(), Refus
             found.ok_or_else(none)?.pem.expose().to_owned()
         }
     };
-    let facts = given::check(pem.as_bytes(), app.now()).map_err(|why| {
+    let facts = custom_cert::check(pem.as_bytes(), app.now()).map_err(|why| {
         Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("certificate rejected: {why}"))
     })?;
     change(app, move |shown| shown.give(pem.as_bytes())).await?;

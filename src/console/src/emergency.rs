@@ -6,12 +6,12 @@ use crate::access::sign_in::{Origin, hash, is_right};
 use crate::access::{Caller, Filled, secrets};
 use crate::api::Answer;
 use crate::app::App;
+use crate::error::Refused;
 use crate::pages::{Oops, View};
-use crate::refusal::Refused;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use elpis_node_api::durable;
+use elpis_node_api::atomic_file;
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ fn make(folder: &Path, made: i64) -> Result<String> {
     let code = groups.collect::<Vec<_>>().join("-");
     let hash = hash(&plain(&code), Origin::Made).ok_or_else(|| Error::other("cannot hash the code"))?;
     let kept = serde_json::to_vec(&Kept { version: VERSION, hash, tries: TRIES, made })?;
-    durable::write_whole(&folder.join(FILE), &kept, 0o600)?;
+    atomic_file::write_whole(&folder.join(FILE), &kept, 0o600)?;
     Ok(code)
 }
 
@@ -77,7 +77,7 @@ fn kept(folder: &Path) -> Result<Option<(File, Kept)>> {
 }
 
 fn take_back(folder: &Path) -> Result<()> {
-    durable::remove(&folder.join(FILE))
+    atomic_file::remove(&folder.join(FILE))
 }
 
 /// Verifies and consumes this machine's code, which permits one login. `dir` is the console's data directory.

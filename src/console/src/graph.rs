@@ -1,7 +1,7 @@
 //! Renders a module's history as an SVG chart, embedded in a page or as a standalone file. Performs no I/O.
 
+use elpis_monitor::format::number;
 use elpis_monitor::graph::Point;
-use elpis_monitor::words::number;
 use maud::{Markup, PreEscaped, html};
 
 /// One series of the chart: a module's values, possibly from another period for comparison.

@@ -2,8 +2,8 @@
 //! consult it, so that a cluster that has stopped monitoring never looks healthy.
 
 use crate::app::App;
-use crate::refusal::Refused;
-use crate::status::Status;
+use crate::error::Refused;
+use crate::node_status::Status;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_node_api::{SELF_MONITORING_LEVEL, boottime_ms};
@@ -185,7 +185,7 @@ impl Tracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::Node;
+    use crate::node_status::Node;
 
     #[test]
     fn each_reason_for_not_knowing_is_a_fault() {

@@ -11,37 +11,37 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod accept;
 mod access;
-mod again;
 mod api;
 mod app;
-mod asked;
 mod assets;
 mod certificate;
-mod checks;
+mod check_form;
+mod cluster_admin;
 mod csv;
+mod download;
 pub mod emergency;
-mod fetch;
+mod error;
 mod graph;
 mod health;
-mod keep;
+mod join;
 mod link_thread;
-mod live;
 mod metrics;
+mod node_status;
 pub mod operations;
-mod orders;
 mod pages;
 pub mod parse_check;
 mod purge;
-mod refusal;
+mod query;
 mod request_limits;
+mod retention;
+mod retry;
 mod routes;
 mod serve;
-mod status;
+mod sse;
 mod update;
 
-pub use fetch::{Ending, Fetched, fetch};
+pub use download::{Ending, Fetched, fetch};
 
 /// Returns the path and the audit operation name of each console form that makes a change.
 pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -52,7 +52,7 @@ use access::{secrets, sign_in};
 use app::App;
 use elpis_monitor::Role as Rights;
 use elpis_node_api::LinkError;
-use elpis_tls::{Shown, given};
+use elpis_tls::{Shown, custom_cert};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -166,7 +166,7 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
         }
     };
     let odd = |error: elpis_tls::TlsError| file(&certificate)(std::io::Error::other(error));
-    let shown = Shown::open(&certificate, &key, Some(config.given.join(given::FILE))).map_err(odd)?;
+    let shown = Shown::open(&certificate, &key, Some(config.given.join(custom_cert::FILE))).map_err(odd)?;
     let acceptor = TlsAcceptor::from(Arc::new(shown.server(None, &[b"http/1.1"]).map_err(odd)?));
     let token = config.data.join("metrics.token");
     let (token, _) = secrets::read_or_make(&token, secrets::random).map_err(file(&token))?;

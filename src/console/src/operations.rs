@@ -8,7 +8,7 @@ pub(crate) use openapi::document;
 use crate::access::guarded;
 use crate::access::password;
 use crate::app::App;
-use crate::{accept, api, certificate, emergency, keep, orders, purge, update};
+use crate::{api, certificate, cluster_admin, emergency, join, purge, retention, update};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
@@ -171,7 +171,7 @@ pub static OPERATIONS: &[Operation] = &[
         || vec![ID_OF_MODULE, FROM, TO,
             query("limit", Typed::Number, "Maximum number of samples")],
         "List a module's stored samples, newest first"),
-    op!("module data", GET "/api/v1/modules/{id}/data", Read, api::data::show,
+    op!("module data", GET "/api/v1/modules/{id}/data", Read, api::series::show,
         || vec![ID_OF_MODULE, query("from", Typed::Time, "Start time, as Unix seconds or a time such as 2h ago. Defaults to one day before the end"),
             query("to", Typed::Time, "End time, in the same format as the start time. Defaults to now"),
             query("points", Typed::Number, "Maximum number of points, from 1 to 5000"),
@@ -295,8 +295,8 @@ pub static OPERATIONS: &[Operation] = &[
         || vec![path("id", "Event ID, or several IDs separated by commas"), body("state", Typed::Text, "New status: validated, in_process or new; empty = unchanged"),
             body("note", Typed::Text, "Note for other users")],
         "Set an event's status or add a note to it"),
-    op!("settings show", GET "/api/v1/settings", Read, api::general::show, NONE, "Show the general settings, which apply to all agents and nodes"),
-    op!("settings set", PATCH "/api/v1/settings", Change, api::general::set, || settings(Place::Body, GENERAL).collect(),
+    op!("settings show", GET "/api/v1/settings", Read, api::settings::show, NONE, "Show the general settings, which apply to all agents and nodes"),
+    op!("settings set", PATCH "/api/v1/settings", Change, api::settings::set, || settings(Place::Body, GENERAL).collect(),
         "Change the general settings, which apply to all agents and nodes"),
     op!("config export", GET "/api/v1/config", Read, api::config::export,
         || vec![query("agent", Typed::Text, "Agent name pattern, to export only some agents; * is a wildcard")],
@@ -330,8 +330,8 @@ pub static OPERATIONS: &[Operation] = &[
         "Show the cluster's time and time zone, and how a time range is interpreted"),
     op!("database show", GET "/api/v1/database", Read, api::storage::show, NONE,
         "Show the database's version and size, and the time until the disks are full"),
-    op!("database keep show", GET "/api/v1/keep", Read, keep::shown, NONE, "Show the data retention periods, in days"),
-    op!("database keep", POST "/api/v1/keep", Change, keep::by_api,
+    op!("database keep show", GET "/api/v1/keep", Read, retention::shown, NONE, "Show the data retention periods, in days"),
+    op!("database keep", POST "/api/v1/keep", Change, retention::by_api,
         || vec![body("samples", Typed::Duration, "Retention of numeric samples; 0 = forever"), body("texts", Typed::Duration, "Retention of text samples; 0 = forever"),
             body("events", Typed::Duration, "Retention of events; 0 = forever"),
             body("compact_after", Typed::Duration, "Age after which numeric samples are downsampled; 0 = never"),
@@ -373,17 +373,17 @@ pub static OPERATIONS: &[Operation] = &[
         || vec![body("force", Typed::Flag, "If housekeeping is already running, run it again afterwards"),
             body("no_compaction", Typed::Flag, "Skip downsampling")],
         "Run the hourly housekeeping now; the job list shows the result"),
-    op!("cluster status", GET "/api/v1/cluster", Read, orders::status, NONE, "Show nodes, leases, shards and failovers"),
+    op!("cluster status", GET "/api/v1/cluster", Read, cluster_admin::status, NONE, "Show nodes, leases, shards and failovers"),
     op!("cluster health", GET "/api/v1/health", Read, api::health::show, NONE,
         "Show whether this node can confirm that monitoring works, and if not, why"),
     op!("cluster servers", GET "/api/v1/servers", Read, api::health::servers, NONE,
         "List the data server and network server of each node, with status, queue and lag"),
-    op!("cluster accepted", GET "/api/v1/cluster/accept", Read, accept::how_far, NONE,
+    op!("cluster accepted", GET "/api/v1/cluster/accept", Read, join::how_far, NONE,
         "List the machines that are waiting to join, and the progress of the latest join"),
-    op!("cluster accept", POST "/api/v1/cluster/accept", Change, accept::by_api,
+    op!("cluster accept", POST "/api/v1/cluster/accept", Change, join::by_api,
         || vec![must("address", Typed::Text, "IP address of the machine"), must("words", Typed::Secret, "The six-word join code on the machine's screen")],
         "Add a waiting appliance to the cluster"),
-    op!("cluster order", POST "/api/v1/cluster/{order}", Change, orders::by_api,
+    op!("cluster order", POST "/api/v1/cluster/{order}", Change, cluster_admin::by_api,
         || vec![path("order", "Action: add-node, drain, undrain, switchover, replace, remove, add-address, remove-address or \
          roles"),
             body("node", Typed::Text, "Node name, or the virtual IP for add-address and remove-address"),

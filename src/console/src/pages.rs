@@ -1,39 +1,39 @@
 //! Server-rendered HTML pages. Each page is a function of the data loaded for it; shared components are in
 //! `layout`, `list` and `form`.
 
-mod accept;
 mod account;
+pub(crate) mod ack_link;
 pub(crate) mod agents;
 pub(crate) mod backups;
 mod certificate;
-pub(crate) mod change;
 mod checks;
 pub(crate) mod cluster;
-pub(crate) mod done;
+mod cluster_admin;
 pub(crate) mod downtimes;
+pub(crate) mod edit;
 mod emergency;
 pub(crate) mod events;
+pub(crate) mod flash;
 mod form;
+mod format;
 pub(crate) mod jobs;
-mod keep;
+mod join;
 pub(crate) mod layout;
-pub(crate) mod link;
 mod list;
-pub(crate) mod messages;
 pub(crate) mod module;
 pub(crate) mod module_alerts;
+pub(crate) mod module_graph;
 pub(crate) mod modules;
-mod orders;
-pub(crate) mod past;
+pub(crate) mod notifications;
+mod overview;
 pub(crate) mod problems;
 pub(crate) mod restore;
+mod retention;
 pub(crate) mod search;
 pub(crate) mod servers;
 pub(crate) mod settings;
-mod standing;
 pub(crate) mod storage;
 mod update;
-mod words;
 
+pub(crate) use format::{encoded, mark, mark_as, short, time_as, when};
 pub(crate) use layout::{Oops, View, set_theme, sign_in};
-pub(crate) use words::{encoded, mark, mark_as, short, time_as, when};

@@ -5,9 +5,9 @@ use crate::access::{Caller, Filled};
 use crate::api::time_input::TimeInput;
 use crate::api::{Answer, read};
 use crate::app::App;
-use crate::keep::MAX_DAYS;
-use crate::pages::{Oops, View, done};
-use crate::refusal::Refused;
+use crate::error::Refused;
+use crate::pages::{Oops, View, flash};
+use crate::retention::MAX_DAYS;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -111,7 +111,7 @@ pub(crate) async fn submit(
     let wrong = match (&typed.rows, &typed.confirm) {
         (Some(rows), Some(confirm)) if confirm.trim() == rows => {
             view.caller.order(&app, &order).await?;
-            return Ok(done::with("/cluster/jobs", "purging"));
+            return Ok(flash::with("/cluster/jobs", "purging"));
         }
         (_, Some(confirm)) => format!("{confirm:?} does not match the number of rows; nothing was deleted"),
         _ => String::new(),

@@ -4,9 +4,9 @@
 //! When a client disconnects, hyper drops the handler's future, which also cancels the database query of a
 //! read.
 
-use crate::asked::answer;
+use crate::error::Refused;
 use crate::operations::{Operation, Place};
-use crate::refusal::Refused;
+use crate::query::answer;
 use axum::extract::{Query, Request};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;

@@ -2,11 +2,12 @@
 
 use crate::access::{guarded, password, sign_in};
 use crate::app::App;
+use crate::error::Refused;
 use crate::health::healthz;
-use crate::pages::{self, Oops, change, done, settings};
-use crate::refusal::Refused;
+use crate::pages::{self, Oops, edit, flash, settings};
 use crate::{
-    accept, again, api, assets, certificate, checks, emergency, keep, live, operations, orders, purge, update,
+    api, assets, certificate, check_form, cluster_admin, emergency, join, operations, purge, retention,
+    retry, sse, update,
 };
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
@@ -45,17 +46,17 @@ macro_rules! page {
 static PAGES: &[Page] = &[
     page!("/", "problem list", Read, get(pages::problems::show)),
     page!("/agents", "agent list", Read, get(pages::agents::list)),
-    page!("/agents/change", "agent set many", Change, get(change::agents)),
+    page!("/agents/change", "agent set many", Change, get(edit::agents)),
     page!("/agents/{key}", "agent show", Read, get(pages::agents::one)),
-    page!("/agents/{key}/settings", "agent set", Change, get(change::agent)),
+    page!("/agents/{key}/settings", "agent set", Change, get(edit::agent)),
     page!("/modules", "module list", Read, get(pages::modules::list)),
-    page!("/modules/change", "module set many", Change, get(change::modules)),
+    page!("/modules/change", "module set many", Change, get(edit::modules)),
     page!("/modules/{id}", "module show", Read, get(pages::module::show)),
-    page!("/modules/{id}/graph.svg", "module data", Read, get(pages::past::file)),
-    page!("/modules/{id}/settings", "module set", Change, get(change::module)),
-    page!("/checks/add", "check add", Change, get(checks::page)),
+    page!("/modules/{id}/graph.svg", "module data", Read, get(pages::module_graph::file)),
+    page!("/modules/{id}/settings", "module set", Change, get(edit::module)),
+    page!("/checks/add", "check add", Change, get(check_form::page)),
     page!("/events", "event list", Read, get(pages::events::list)),
-    page!("/messages", "alert messages", Read, get(pages::messages::show)),
+    page!("/messages", "alert messages", Read, get(pages::notifications::show)),
     page!("/downtimes", "downtime list", Read, get(pages::downtimes::list)),
     page!("/downtimes/new", "downtime add", Change, get(pages::downtimes::form)),
     page!("/search", "search", Read, get(pages::search::show)),
@@ -69,18 +70,18 @@ static PAGES: &[Page] = &[
     page!("/settings/groups", "group list", Read, get(settings::groups::show)),
     page!("/settings/users", "user list", Read, get(settings::users::show)),
     page!("/settings/audit", "audit list", Read, get(settings::audit::show)),
-    page!("/settings/keep", "database keep show", Read, get(keep::page)),
+    page!("/settings/keep", "database keep show", Read, get(retention::page)),
     page!("/settings/history", "history status", Read, get(settings::history::show)),
     page!("/account", "account", Read, get(password::page)),
     page!("/cluster", "cluster status", Read, get(pages::cluster::show)),
-    page!("/live/cluster", "cluster status", Read, get(live::cluster_stream)),
-    page!("/cluster/keep", "database keep show", Read, get(keep::page)),
+    page!("/live/cluster", "cluster status", Read, get(sse::cluster_stream)),
+    page!("/cluster/keep", "database keep show", Read, get(retention::page)),
     page!("/cluster/jobs", "job list", Read, get(pages::jobs::show)),
     page!("/cluster/servers", "cluster servers", Read, get(pages::servers::show)),
     page!("/cluster/storage", "database show", Read, get(pages::storage::show)),
     page!("/cluster/backups", "settings show", Read, get(pages::backups::show)),
-    page!("/cluster/orders", "cluster order", Change, get(orders::page)),
-    page!("/cluster/accept", "cluster accept", Change, get(accept::page)),
+    page!("/cluster/orders", "cluster order", Change, get(cluster_admin::page)),
+    page!("/cluster/accept", "cluster accept", Change, get(join::page)),
     page!("/cluster/certificate", "certificate show", Read, get(certificate::page)),
     page!("/cluster/certificate.pem", "certificate show", Read, get(certificate::file)),
     page!("/cluster/emergency", "emergency-login make", Change, get(emergency::page)),
@@ -89,32 +90,32 @@ static PAGES: &[Page] = &[
 
 /// The POST routes of forms.
 pub(crate) static FORMS: &[Page] = &[
-    page!("/agents/change", "agent set many", Change, post(change::set_agents)),
+    page!("/agents/change", "agent set many", Change, post(edit::set_agents)),
     page!(
         "/agents/{key}/settings",
         "agent set",
         Change,
-        post(change::set_agent).layer(DefaultBodyLimit::max(SETTINGS))
+        post(edit::set_agent).layer(DefaultBodyLimit::max(SETTINGS))
     ),
-    page!("/agents/{key}/delete", "agent delete", Change, post(change::delete_agent)),
-    page!("/modules/change", "module set many", Change, post(change::set_modules)),
+    page!("/agents/{key}/delete", "agent delete", Change, post(edit::delete_agent)),
+    page!("/modules/change", "module set many", Change, post(edit::set_modules)),
     page!(
         "/modules/{id}/settings",
         "module set",
         Change,
-        post(change::set_module).layer(DefaultBodyLimit::max(SETTINGS))
+        post(edit::set_module).layer(DefaultBodyLimit::max(SETTINGS))
     ),
     page!("/modules/{id}/run", "module run", Change, post(pages::module::run)),
-    page!("/modules/{id}/delete", "module delete", Change, post(change::delete_module)),
-    page!("/checks/add", "check add", Change, post(checks::submit)),
-    page!("/undo", "undo", Change, post(done::undo)),
+    page!("/modules/{id}/delete", "module delete", Change, post(edit::delete_module)),
+    page!("/checks/add", "check add", Change, post(check_form::submit)),
+    page!("/undo", "undo", Change, post(flash::undo)),
     page!("/modules/{id}/alerts/mode", "alert mode", Change, post(pages::module_alerts::set_mode)),
     page!("/modules/{id}/alerts/force", "alert force", Change, post(pages::module_alerts::force)),
     page!("/problems/ack", "problem ack", Change, post(pages::problems::acknowledge)),
     page!("/problems/release", "problem release", Change, post(pages::problems::release)),
     page!("/events/mark", "event mark", Change, post(pages::events::mark)),
-    page!("/messages/{id}/resend", "alert message resend", Change, post(pages::messages::resend)),
-    page!("/messages/{id}/dismiss", "alert message dismiss", Change, post(pages::messages::dismiss)),
+    page!("/messages/{id}/resend", "alert message resend", Change, post(pages::notifications::resend)),
+    page!("/messages/{id}/dismiss", "alert message dismiss", Change, post(pages::notifications::dismiss)),
     page!("/downtimes/new", "downtime add", Change, post(pages::downtimes::submit)),
     page!("/downtimes/{id}/end", "downtime end", Change, post(pages::downtimes::end)),
     page!("/settings/alerts", "alert delivery set", Change, post(settings::alerts::submit)),
@@ -125,7 +126,7 @@ pub(crate) static FORMS: &[Page] = &[
     page!("/settings/general", "settings set", Change, post(settings::general::submit)),
     page!("/settings/groups", "group set", Change, post(settings::groups::submit)),
     page!("/settings/users", "user set", Change, post(settings::users::submit)),
-    page!("/settings/keep", "database keep", Change, post(keep::submit)),
+    page!("/settings/keep", "database keep", Change, post(retention::submit)),
     page!("/settings/purge", "database purge", Change, post(purge::submit)),
     page!("/settings/history", "history set", Change, post(settings::history::submit)),
     page!("/settings/history/off", "history off", Change, post(settings::history::off)),
@@ -136,14 +137,14 @@ pub(crate) static FORMS: &[Page] = &[
         post(settings::history::release_hold)
     ),
     page!("/account", "password", Own, post(password::submit)),
-    page!("/cluster/keep", "database keep", Change, post(keep::submit)),
+    page!("/cluster/keep", "database keep", Change, post(retention::submit)),
     page!("/cluster/jobs/{name}/run", "job run", Change, post(pages::jobs::run)),
     page!("/cluster/backups", "settings set", Change, post(pages::backups::submit)),
     page!("/restore/resume", "backup resume", Change, post(pages::restore::resume)),
     page!("/cluster/backups/now", "job run", Change, post(pages::backups::now)),
     page!("/cluster/backups/test", "settings set", Change, post(pages::backups::test)),
-    page!("/cluster/orders", "cluster order", Change, post(orders::submit)),
-    page!("/cluster/accept", "cluster accept", Change, post(accept::submit)),
+    page!("/cluster/orders", "cluster order", Change, post(cluster_admin::submit)),
+    page!("/cluster/accept", "cluster accept", Change, post(join::submit)),
     page!(
         "/cluster/certificate",
         "certificate set",
@@ -171,7 +172,7 @@ pub(crate) static FORMS: &[Page] = &[
 pub(crate) fn local(app: Arc<App>) -> Router {
     Router::new()
         .merge(operations::routes(&app, true))
-        .route("/v1/status", guarded(&app, "cluster status", Read, get(orders::status)))
+        .route("/v1/status", guarded(&app, "cluster status", Read, get(cluster_admin::status)))
         // Node daemon commands. Callers with write permission send them to the daemon directly, so this route
         // exists to give viewers a permission error.
         .route(
@@ -181,7 +182,7 @@ pub(crate) fn local(app: Arc<App>) -> Router {
         .route("/healthz", get(healthz))
         .route("/metrics", get(metrics))
         .fallback(api::unknown)
-        .layer(middleware::from_fn(again::ask))
+        .layer(middleware::from_fn(retry::ask))
         .layer(middleware::from_fn_with_state(app.clone(), measured))
         .with_state(app)
 }
@@ -197,7 +198,7 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .fold(Router::new(), add)
         .route("/sign-in", get(sign_in::sign_in_page).post(sign_in::sign_in))
         .route("/sign-out", post(sign_in::sign_out))
-        .route("/p/{token}", get(pages::link::show).post(pages::link::take))
+        .route("/p/{token}", get(pages::ack_link::show).post(pages::ack_link::take))
         .route("/theme", post(pages::set_theme))
         .route("/static/{name}", get(assets::serve))
         .route("/healthz", get(healthz))
@@ -210,7 +211,7 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .route("/api/{*rest}", any(api::unknown))
         .fallback(nowhere)
         .layer(middleware::from_fn_with_state(app.clone(), sign_in::guard))
-        .layer(middleware::from_fn(again::ask))
+        .layer(middleware::from_fn(retry::ask))
         .layer(middleware::from_fn_with_state(app.clone(), measured))
         .with_state(app)
 }

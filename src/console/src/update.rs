@@ -5,8 +5,8 @@ use crate::access::sign_in::is_own_form;
 use crate::access::{Caller, Filled, ask, refusal};
 use crate::api::Answer;
 use crate::app::App;
+use crate::error::Refused;
 use crate::pages::{Oops, View};
-use crate::refusal::Refused;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Multipart, Path, State};
@@ -66,7 +66,7 @@ async fn fetch(caller: &Caller, app: &App, address: &str) -> Result<Value, Refus
             (OutboundSettings::default(), "; the database is unavailable, so no proxy or private CA was used")
         }
     };
-    let fetched = crate::fetch::fetch(address.trim(), &settings).await;
+    let fetched = crate::download::fetch(address.trim(), &settings).await;
     let fetched = fetched.map_err(|why| {
         Refused::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot download the image: {why}{hint}"))
     })?;

@@ -4,54 +4,54 @@
 //! A lane is a sequential pipeline. It evaluates and commits each agent's readings in order of arrival, with
 //! many readings per transaction. While one batch is being written, the lane builds the next.
 
-mod agents;
 pub(crate) mod alerts;
-mod ask;
-mod attend;
+mod auto_create;
 mod bad_files;
 mod built_in;
 mod checks;
+mod compat;
 mod compounds;
+mod convert;
 mod crashes;
+mod dedup;
 mod deferred;
-mod facts;
-mod intake;
-mod known;
-mod lacking;
+mod incoming;
+mod intake_sync;
 mod lane;
-mod late;
+mod late_samples;
 mod limits;
-mod open;
-mod parsed;
+mod lookups;
+mod open_batch;
 mod parts;
+mod poison;
 mod rejections;
-mod released;
 mod reports;
-mod scan;
+mod resolve;
+mod scanner;
 mod sources;
-mod spooled;
-mod suspects;
-mod values;
+mod spool_reader;
+mod storage_format;
+mod subscriptions;
 mod writer;
 
-use crate::base::{Base, Turn};
+use crate::context::{Base, Turn};
 use crate::session::within;
 use crate::{Ended, ServerError, thread};
+pub use compat::{facts, module_of, readings};
+pub use convert::Facts;
 use crashes::Crashes;
 use elpis_node_api::Role;
 use elpis_regex::Budget;
 use elpis_source_api::socket_beside;
 use elpis_store::Writer;
 use elpis_tentacle::spool::{self, Spool};
-pub use facts::Facts;
-use intake::Intake;
+use intake_sync::Intake;
 use lane::Lane;
-pub use released::{facts, module_of, readings};
+use poison::Suspects;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use suspects::Suspects;
 use tokio::net::UnixListener;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -156,7 +156,10 @@ impl Server {
         let syncing = self.intake.clone().sync_forever(base.clone(), writer.clone());
         tokio::task::spawn_local(within(session.clone(), syncing));
         let stopping = CancellationToken::new();
-        tokio::task::spawn_local(within(session.clone(), values::follow(base.clone(), writer.clone())));
+        tokio::task::spawn_local(within(
+            session.clone(),
+            storage_format::follow(base.clone(), writer.clone()),
+        ));
         let mut lanes = JoinSet::new();
         let (mut beats, mut to_lanes) = (Vec::new(), Vec::new());
         for number in 0..LANES {

@@ -7,18 +7,18 @@
 //! which it was read.
 #![forbid(unsafe_code)]
 
-mod base;
+mod agent_cache;
+pub mod batch;
+mod context;
 pub mod data;
 mod fence;
 mod health;
 mod interner;
-pub mod pack;
-mod reader;
-mod roster;
+mod loader;
 mod session;
 pub mod shards;
 mod thread;
-mod unknown;
+mod unknown_detection;
 
 /// The reason why the data server exited without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,42 +16,42 @@
 //! considered incomplete.
 
 mod age;
-mod away;
 mod bech32;
 mod binlog;
-mod bucket;
+mod binlog_archive;
+mod catalog;
 mod chain;
-mod entry;
+mod checksums;
+mod create;
+mod destination;
 #[cfg(test)]
 #[path = "../../console/tests/console/support/free_port.rs"]
 mod free_port;
-mod keep;
-mod make;
 #[cfg(test)]
 mod minio;
 mod pause;
-mod place;
+mod remote;
 mod replay;
 mod restore;
-mod save;
-mod scratch;
-mod ssh;
+mod retention;
+mod s3;
+mod sftp;
 #[cfg(test)]
 mod sshd;
-mod sums;
+mod verify;
 
 pub use age::{Recipient, Secret};
-pub use away::Access;
+pub use binlog_archive::{Saved, save};
+pub use catalog::{Entry, Manifest, Table, discard, list, named, tidy};
 pub use chain::{Chain, Gtid, Piece};
-pub use entry::{Entry, Manifest, Table, discard, list, named, tidy};
-pub use make::{About, clear, follows, make, try_out};
+pub use create::{About, clear, follows, make, try_out};
+pub use destination::Place;
 pub use pause::Paused;
-pub use place::Place;
+pub use remote::Access;
 pub use replay::Until;
 pub(crate) use restore::take;
 pub use restore::{Present, access, outbound, present, put_down, ready, recipient, restore, time_zone};
-pub use save::{Saved, save};
-pub use scratch::verify;
+pub use verify::verify;
 
 use crate::{Error, disk};
 use elpis_cluster::database::Room;

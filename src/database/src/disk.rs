@@ -2,8 +2,8 @@
 //! policy are in `elpis_cluster::database`.
 
 use crate::Error;
-use crate::folder::Folder;
-use elpis_cluster::agent::database::Events;
+use crate::datadir::Folder;
+use elpis_cluster::daemon::database::Events;
 use elpis_cluster::database::{Disk, Disks, Logs, Reserve, Room, reserve, reserve_bytes};
 use elpis_node_api::DatabaseKind;
 use nix::fcntl::posix_fallocate;

@@ -17,19 +17,19 @@
 //! | Database proxy (a separate process) | `proxy.rs` |
 
 pub mod backup;
-mod copy;
+mod binlogs;
+mod datadir;
 mod disk;
-mod folder;
-pub mod gate;
-mod logs;
-mod look;
-mod rows;
+mod probe_writes;
+pub mod proxy;
+mod seed;
 mod server;
 mod sql;
+mod status;
 mod supervisor;
 mod verify;
 
-pub use folder::{program, user_name};
+pub use datadir::{program, user_name};
 pub use supervisor::run;
 
 use elpis_node_api::DatabaseKind;

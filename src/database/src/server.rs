@@ -1,9 +1,9 @@
 //! The MariaDB server process. It runs in its own process group so that it outlives the node daemon, which
 //! adopts it again after a restart.
 
-use crate::folder::{Folder, as_user, program};
+use crate::datadir::{Folder, as_user, program};
 use crate::{Config, Error};
-use elpis_cluster::agent::process::Process;
+use elpis_cluster::daemon::process::Process;
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;

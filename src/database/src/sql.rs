@@ -1,8 +1,8 @@
 //! Administrative SQL statements, sent over the Unix socket and authenticated as the operating system user.
 
 use crate::Error;
-use crate::folder::user_name;
-use elpis_cluster::agent::database::Login;
+use crate::datadir::user_name;
+use elpis_cluster::daemon::database::Login;
 use elpis_node_api::{DatabaseKind, NodeId};
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlDatabaseError, MySqlRow};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor, Row, SqlSafeStr};

@@ -1,39 +1,39 @@
 //! The supervisor of a node's database server. It runs a loop that observes the server, decides on the next
 //! action, executes it and reports the state.
 
-mod act;
-mod kept;
-mod looking;
-mod mounting;
-mod probing;
-mod purging;
-mod settling;
-mod sparing;
-mod starting;
-mod verifying;
+mod actions;
+mod binlog_purge;
+mod disk_guard;
+mod fsync;
+mod mount_wait;
+mod observe;
+mod restart_backoff;
+mod saved_state;
+mod verification;
+mod write_probe;
 
 use crate::backup;
-use crate::copy::{self, Copying};
+use crate::datadir::Folder;
 use crate::disk;
-use crate::folder::Folder;
-use crate::rows::{Rows, Written};
+use crate::probe_writes::{Rows, Written};
+use crate::seed::{self, Copying};
 use crate::server::Server;
 use crate::sql::{Sql, schema};
 use crate::{Config, Error};
-use elpis_cluster::agent::database::{Context, Events, GateOrders, Login, Task, Told, Wires};
+use binlog_purge::Purging;
+use elpis_cluster::daemon::database::{Context, Events, GateOrders, Login, Task, Told, Wires};
 use elpis_cluster::database::{Action, Local, Memory, Order, Report, Room, supervise};
 use elpis_node_api::{DatabaseKind, NodeId, Traffic};
-use probing::Probe;
-use purging::Purging;
-use settling::Settling;
-use starting::Starts;
+use fsync::Settling;
+use restart_backoff::Starts;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
-use verifying::Verifying;
+use verification::Verifying;
+use write_probe::Probe;
 
 /// Poll interval while nothing is changing. `BUSY_POLL_INTERVAL` applies during a transition.
 const CALM: Duration = Duration::from_millis(200);
@@ -60,7 +60,7 @@ pub async fn run(config: Config, mut wires: Wires) {
     let folder = Folder::new(&config, wires.kind);
     let config = config.share(wires.kind);
     let socket = folder.socket();
-    if wires.stop.run_until_cancelled(mounting::wait(&folder, &wires.events)).await.is_none() {
+    if wires.stop.run_until_cancelled(mount_wait::wait(&folder, &wires.events)).await.is_none() {
         return;
     }
     if let Err(error) = folder.make() {
@@ -72,8 +72,8 @@ pub async fn run(config: Config, mut wires: Wires) {
     if restores && wires.stop.run_until_cancelled(backup::take(&folder, &wires.events)).await.is_none() {
         return;
     }
-    let (given, copies_given) = watch::channel(copy::Given::default());
-    let copies = tokio::spawn(copy::serve(config.clone(), folder.clone(), given, wires.stop.clone()));
+    let (given, copies_given) = watch::channel(seed::Given::default());
+    let copies = tokio::spawn(seed::serve(config.clone(), folder.clone(), given, wires.stop.clone()));
     let purging = Purging::new(&folder, copies_given);
     let settling = Settling::new(folder.data());
     let disk = disk::Watch::new(&folder, &config.data, config.reserve_bytes, wires.events.clone());
@@ -81,10 +81,10 @@ pub async fn run(config: Config, mut wires: Wires) {
         server: Server::find(folder.clone()),
         sql: Sql::new(socket.clone()),
         rows: Rows::new(socket, done),
-        source: kept::Source::read(&folder),
+        source: saved_state::Source::read(&folder),
         follows: false,
-        kept: kept::Kept::new(&folder),
-        memory: kept::Kept::read(&folder),
+        kept: saved_state::Kept::new(&folder),
+        memory: saved_state::Kept::read(&folder),
         events: wires.events.clone(),
         gate: wires.gate.clone(),
         config,
@@ -119,10 +119,10 @@ struct Supervisor {
     server: Server,
     sql: Sql,
     rows: Rows,
-    source: kept::Source,
+    source: saved_state::Source,
     /// Whether the server reported a replication source at the last poll.
     follows: bool,
-    kept: kept::Kept,
+    kept: saved_state::Kept,
     events: Events,
     gate: GateOrders,
     local: Local,
@@ -202,7 +202,7 @@ impl Supervisor {
                 changed = wires.tasks.changed() => if changed.is_err() { return },
                 () = self.server.ended() => {}
                 Some((slot, written)) = rows.recv() => self.take(slot, written),
-                () = copy::ended(&mut self.copying) => self.copied(),
+                () = seed::ended(&mut self.copying) => self.copied(),
             }
             while let Ok((slot, written)) = rows.try_recv() {
                 self.take(slot, written);

@@ -4,7 +4,7 @@
 
 use crate::Error;
 use crate::sql::{Sql, connect, sequence, text};
-use elpis_cluster::agent::database::Login;
+use elpis_cluster::daemon::database::Login;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Connects the node daemon, which decides which database accounts exist, to the store, which has the SQL to
 //! manage them.
 
-use elpis_cluster::agent::accounts::{self, Admin, Maker, Order};
+use elpis_cluster::daemon::accounts::{self, Admin, Maker, Order};
 use elpis_node_api::Role;
 use elpis_store::{AccessRole, Account, Endpoint, Secret, complete_access, provide_access};
 

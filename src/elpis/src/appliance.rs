@@ -3,33 +3,33 @@
 
 mod audit;
 mod commands;
+mod debian_host;
+mod image;
 mod install;
 mod join;
 mod login;
 pub(crate) mod machine;
-mod own;
-mod owners;
-mod previous;
+mod permissions;
+mod rollback;
 mod screen;
-mod source;
 mod ssh;
-mod stick;
-mod tools;
 mod unlock;
 mod update;
+mod usb_config;
+mod util;
 
-use crate::cards::{addresses, first_wired, main_address};
 use crate::cli::Appliance;
-use crate::find::Cluster;
-use crate::operate::secret;
+use crate::commands::secret;
+use crate::interfaces::{addresses, first_wired, main_address};
+use crate::locate::Cluster;
 use anyhow::{Context, Result, bail};
-use elpis_appliance::answers::{Address, Answers, Join, time_sources};
-use elpis_appliance::choice::Choice;
+use elpis_appliance::boot_config::{Address, Answers, Join, time_sources};
 use elpis_appliance::encryption::Unlock;
 use elpis_appliance::identity::Identity;
-use elpis_appliance::keys::network_of;
+use elpis_appliance::install_target::Choice;
+use elpis_appliance::keybindings::network_of;
 use elpis_appliance::view::{Facts, Level, headline, is_kept};
-use elpis_cluster::agent::Status;
+use elpis_cluster::daemon::Status;
 use elpis_node_api::Method;
 use std::fs;
 use std::net::Ipv4Addr;
@@ -72,9 +72,9 @@ pub(crate) fn main(order: &Appliance) -> ExitCode {
         .and_then(|runtime| {
             runtime.block_on(async {
                 match order {
-                    Appliance::Owners => owners::run(),
-                    Appliance::Stick => stick::read(),
-                    Appliance::Setup { answers: Some(file) } => own::setup(file).await,
+                    Appliance::Owners => permissions::run(),
+                    Appliance::Stick => usb_config::read(),
+                    Appliance::Setup { answers: Some(file) } => debian_host::setup(file).await,
                     Appliance::Setup { answers: None } => setup().await,
                     Appliance::Form => join::form(&answers()?.0).await,
                     Appliance::Join { address, words, confirm } => {
@@ -108,10 +108,10 @@ pub(crate) fn main(order: &Appliance) -> ExitCode {
                         install::follow().await
                     }
                     Appliance::Previous => {
-                        println!("{}", previous::order()?);
+                        println!("{}", rollback::order()?);
                         install::follow().await
                     }
-                    Appliance::TurnSlot => previous::turn(),
+                    Appliance::TurnSlot => rollback::turn(),
                     Appliance::WriteSlot => update::write(),
                     Appliance::Obey { orders } => machine::obey(orders).await,
                     Appliance::Verdict => update::verdict().await,
@@ -169,7 +169,7 @@ fn answers() -> Result<(Answers, Vec<String>)> {
 /// Sets up the node name and then the IP address. All other units need both.
 async fn setup() -> Result<()> {
     make_folder(ENVIRONMENT)?;
-    stick::take();
+    usb_config::take();
     let (first, wrong) = answers()?;
     for text in wrong {
         eprintln!("elpis: boot configuration: {text}");
@@ -180,7 +180,7 @@ async fn setup() -> Result<()> {
     let identity = Identity::read_or_make(Path::new(IDENTITY), first.name.as_deref())?;
     nix::unistd::sethostname(&identity.name).context("cannot set the hostname")?;
     // The install target is not persisted, so read it from the USB drive.
-    let install = first.install.or_else(stick::install);
+    let install = first.install.or_else(usb_config::install);
     if let Some(choice) = install.filter(|_| !install::is_installed()) {
         return install::answered(&choice).await;
     }
@@ -327,14 +327,14 @@ fn facts() -> Facts {
     let address = own_address().map(|address| address.to_string());
     let password = fs::read_to_string(Path::new(STATE).join("console/admin.password")).ok();
     let state = Path::new(STATE);
-    let given = state.join("certificate").join(elpis_tls::given::FILE);
+    let given = state.join("certificate").join(elpis_tls::custom_cert::FILE);
     let certificate = elpis_tls::seen(&state.join("console/console.crt"), &given);
     Facts {
         version: update::version().unwrap_or_else(|_| env!("CARGO_PKG_VERSION").to_owned()),
         name,
         // Only query systemd if startup is slow.
         failed: if address.is_none() && elpis_node_api::boottime_ms() > LONG_MS {
-            tools::failed_unit()
+            util::failed_unit()
         } else {
             None
         },
@@ -348,7 +348,7 @@ fn facts() -> Facts {
         recovery_key: unlock::shown(),
         recovery_unseen: unlock::is_unseen(),
         audit: audit.clone().filter(|(passed, _)| *passed).map(|(_, found)| found),
-        work: tools::progress().map(|progress| (progress.work.label(), progress.line())),
+        work: util::progress().map(|progress| (progress.work.label(), progress.line())),
         password: password.map(|text| text.trim().to_owned()),
         certificate: certificate.as_ref().map(|facts| facts.sha256.clone()),
         words: None,
@@ -356,7 +356,7 @@ fn facts() -> Facts {
         problems: answers()
             .map_or_else(|e| vec![format!("{e:#}")], |(_, wrong)| wrong)
             .into_iter()
-            .chain(stick::mistakes())
+            .chain(usb_config::mistakes())
             .chain(join::failed())
             .chain(update::fell_back())
             .chain(certificate.as_ref().and_then(|facts| facts.ends_soon(jiff::Timestamp::now().as_second())))

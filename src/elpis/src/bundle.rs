@@ -10,7 +10,7 @@ mod nodes;
 mod redact;
 
 use crate::cli::{Scope, SupportBundle};
-use crate::find::Cluster;
+use crate::locate::Cluster;
 use crate::output;
 use anyhow::{Context, Result};
 use archive::{Archive, Done};

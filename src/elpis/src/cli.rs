@@ -4,13 +4,13 @@ mod alerts;
 mod appliance;
 mod backup;
 mod cluster;
+mod daemons;
 mod dev;
 mod history;
-mod maintenance;
+mod housekeeping;
 mod monitor;
 #[cfg(test)]
 mod released;
-mod servers;
 mod settings;
 
 pub(crate) use alerts::{Alert, AlertCompound, AlertMessage, AlertRule, AlertWay, Downtime, Problem};
@@ -20,14 +20,14 @@ pub(crate) use cluster::{
     AddressOrder, Adopt, Certificate, Cluster, Database, DatabaseArgs, Init, Join, Keep, LogLevel,
     NodeCommand, NodeOrder, Purge, Recover, Update, User,
 };
-pub(crate) use dev::{Demo, Dev, Feed, Up};
-pub(crate) use history::History;
-pub(crate) use maintenance::{Maintain, Maintenance, PandoraDb};
-pub(crate) use monitor::{Agent, Audit, Check, CheckAdd, Config, Event, General, Group, Job, Ledger, Module};
-pub(crate) use servers::{
+pub(crate) use daemons::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
     NetworkServerOptions, NodeDaemon, Profile, RunCommandOptions, TentacleServerOptions, WorkerOptions,
 };
+pub(crate) use dev::{Demo, Dev, Feed, Up};
+pub(crate) use history::History;
+pub(crate) use housekeeping::{Maintain, Maintenance, PandoraDb};
+pub(crate) use monitor::{Agent, Audit, Check, CheckAdd, Config, Event, General, Group, Job, Ledger, Module};
 pub(crate) use settings::Settings;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
@@ -225,7 +225,7 @@ pub(crate) struct TentacleTarget {
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
     /// How long to wait for each response from the server
-    #[arg(long, value_name = "DURATION", default_value_t = 30, value_parser = crate::operate::time::seconds_in(1..=3_600))]
+    #[arg(long, value_name = "DURATION", default_value_t = 30, value_parser = crate::commands::time::seconds_in(1..=3_600))]
     pub(crate) timeout: u32,
 }
 

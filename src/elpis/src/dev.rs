@@ -7,14 +7,14 @@ pub(crate) mod layout;
 pub(crate) mod mariadb;
 pub(crate) mod process;
 mod remove;
-mod show;
+mod status;
 mod supervisor;
 mod up;
 
 pub(crate) use supervisor::own_program;
 
 use crate::cli::{Dev, Scope};
-use crate::find::HERE;
+use crate::locate::HERE;
 use anyhow::Result;
 use layout::Layout;
 use std::io::{Read, Seek, SeekFrom};
@@ -48,8 +48,8 @@ fn run(scope: &Scope, order: Dev) -> Result<()> {
         Dev::Pause(node) => control::pause(&Layout::open(dir)?, &node.node),
         Dev::Resume(node) => control::resume(&Layout::open(dir)?, &node.node),
         Dev::Start(node) => control::start(&Layout::open(dir)?, &node.node),
-        Dev::Status => show::status(&Layout::open(dir)?, scope.json),
-        Dev::Env => show::env(&Layout::open(dir)?),
+        Dev::Status => status::status(&Layout::open(dir)?, scope.json),
+        Dev::Env => status::env(&Layout::open(dir)?),
         Dev::Feed(options) => crate::run::small_runtime()?.block_on(feed::run(&Layout::open(dir)?, &options)),
         Dev::Demo(_) => Ok(()), // handled in `main`, because it has its own exit codes
         Dev::Supervise => {

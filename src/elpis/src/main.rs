@@ -6,16 +6,16 @@
 mod accounts;
 mod appliance;
 mod bundle;
-mod cards;
 mod cli;
+mod commands;
 mod dev;
 mod escape;
-mod find;
+mod interfaces;
+mod locate;
 mod log;
-mod operate;
 mod output;
 mod run;
-mod service;
+mod sd_notify;
 
 use clap::Parser;
 use cli::{Cli, Command, Maintenance, PandoraDb};
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
     let called = std::env::args_os().next().unwrap_or_default();
     if Path::new(&called).file_name().is_some_and(|name| name == PANDORA_DB) {
         let PandoraDb { maintain, scope, .. } = PandoraDb::parse();
-        return operate::main(&scope, operate::Order::Maintenance(maintain));
+        return commands::main(&scope, commands::Order::Maintenance(maintain));
     }
     let cli = Cli::parse();
     if cli.scope.read_only && cli.command.changes_this_machine() {
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     match cli.command {
         Command::Node(node) => match node.command {
             None => run::node(node.daemon),
-            Some(order) => operate::main(&cli.scope, operate::Order::Node(order)),
+            Some(order) => commands::main(&cli.scope, commands::Order::Node(order)),
         },
         Command::AddressKeeper(options) => run::address_keeper(options),
         Command::LogForwarder(options) => run::log_forwarder(options),
@@ -58,32 +58,32 @@ fn main() -> ExitCode {
         Command::Worker(options) => run::worker(options),
         Command::Runner(options) => run::run_command(options),
         Command::Console(options) => run::console(options),
-        Command::Cluster(order) => operate::main(&cli.scope, operate::Order::Cluster(order)),
-        Command::Join(join) => operate::main(&cli.scope, operate::Order::Join(join)),
-        Command::Agent(order) => operate::main(&cli.scope, operate::Order::Agent(order)),
-        Command::Module(order) => operate::main(&cli.scope, operate::Order::Module(order)),
-        Command::Check(order) => operate::main(&cli.scope, operate::Order::Check(order)),
-        Command::Group(order) => operate::main(&cli.scope, operate::Order::Group(order)),
-        Command::Settings { order } => operate::main(&cli.scope, operate::Order::General(order)),
-        Command::Config(order) => operate::main(&cli.scope, operate::Order::Config(order)),
-        Command::Audit(order) => operate::main(&cli.scope, operate::Order::Audit(order)),
-        Command::Problem(order) => operate::main(&cli.scope, operate::Order::Problem(order)),
-        Command::Alert(order) => operate::main(&cli.scope, operate::Order::Alert(order)),
-        Command::History(order) => operate::main(&cli.scope, operate::Order::History(order)),
-        Command::Downtime(order) => operate::main(&cli.scope, operate::Order::Downtime(order)),
-        Command::Event(order) => operate::main(&cli.scope, operate::Order::Event(order)),
-        Command::Job(order) => operate::main(&cli.scope, operate::Order::Job(order)),
+        Command::Cluster(order) => commands::main(&cli.scope, commands::Order::Cluster(order)),
+        Command::Join(join) => commands::main(&cli.scope, commands::Order::Join(join)),
+        Command::Agent(order) => commands::main(&cli.scope, commands::Order::Agent(order)),
+        Command::Module(order) => commands::main(&cli.scope, commands::Order::Module(order)),
+        Command::Check(order) => commands::main(&cli.scope, commands::Order::Check(order)),
+        Command::Group(order) => commands::main(&cli.scope, commands::Order::Group(order)),
+        Command::Settings { order } => commands::main(&cli.scope, commands::Order::General(order)),
+        Command::Config(order) => commands::main(&cli.scope, commands::Order::Config(order)),
+        Command::Audit(order) => commands::main(&cli.scope, commands::Order::Audit(order)),
+        Command::Problem(order) => commands::main(&cli.scope, commands::Order::Problem(order)),
+        Command::Alert(order) => commands::main(&cli.scope, commands::Order::Alert(order)),
+        Command::History(order) => commands::main(&cli.scope, commands::Order::History(order)),
+        Command::Downtime(order) => commands::main(&cli.scope, commands::Order::Downtime(order)),
+        Command::Event(order) => commands::main(&cli.scope, commands::Order::Event(order)),
+        Command::Job(order) => commands::main(&cli.scope, commands::Order::Job(order)),
         Command::Maintenance(Maintenance::Run(order)) => {
-            operate::main(&cli.scope, operate::Order::Maintenance(order))
+            commands::main(&cli.scope, commands::Order::Maintenance(order))
         }
-        Command::User(order) => operate::main(&cli.scope, operate::Order::User(order)),
-        Command::Certificate { order } => operate::main(&cli.scope, operate::Order::Certificate(order)),
-        Command::Update { order } => operate::main(&cli.scope, operate::Order::Update(order)),
-        Command::Ledger(order) => operate::main(&cli.scope, operate::Order::Ledger(order)),
-        Command::Database(order) => operate::main(&cli.scope, operate::Order::Database(order)),
-        Command::Backup(order) => operate::main(&cli.scope, operate::Order::Backup(order)),
-        Command::TentacleClient(order) => operate::main(&cli.scope, operate::Order::TentacleClient(order)),
-        Command::SupportBundle(order) => operate::main(&cli.scope, operate::Order::SupportBundle(order)),
+        Command::User(order) => commands::main(&cli.scope, commands::Order::User(order)),
+        Command::Certificate { order } => commands::main(&cli.scope, commands::Order::Certificate(order)),
+        Command::Update { order } => commands::main(&cli.scope, commands::Order::Update(order)),
+        Command::Ledger(order) => commands::main(&cli.scope, commands::Order::Ledger(order)),
+        Command::Database(order) => commands::main(&cli.scope, commands::Order::Database(order)),
+        Command::Backup(order) => commands::main(&cli.scope, commands::Order::Backup(order)),
+        Command::TentacleClient(order) => commands::main(&cli.scope, commands::Order::TentacleClient(order)),
+        Command::SupportBundle(order) => commands::main(&cli.scope, commands::Order::SupportBundle(order)),
         Command::Appliance(order) => appliance::main(&order),
         Command::Dev(order) => dev::main(&cli.scope, order),
         Command::Completion { shell } => cli::completion(shell),

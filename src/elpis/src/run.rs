@@ -9,22 +9,22 @@ use crate::cli::{
     NetworkServerOptions, NodeDaemon, Profile, RunCommandOptions, TentacleServerOptions, WorkerOptions,
 };
 use anyhow::{Context, Result};
-use elpis_appliance::answers::LogServer;
-use elpis_cluster::agent::addresses::Cards;
-use elpis_cluster::agent::database::Hand;
-use elpis_cluster::agent::{self, AgentConfig};
+use elpis_appliance::boot_config::LogServer;
+use elpis_cluster::daemon::addresses::Cards;
+use elpis_cluster::daemon::database::Hand;
+use elpis_cluster::daemon::{self, AgentConfig};
 use elpis_cluster::{profile, raft_node};
 use elpis_command_runner::{Rules, Runner};
 use elpis_console::{ConsoleConfig, ConsoleError};
 use elpis_data_server::Ended;
 use elpis_data_server::data::{self, DataConfig};
 use elpis_database::Config;
-use elpis_database::gate::{self, GateConfig};
+use elpis_database::proxy::{self, GateConfig};
 use elpis_monitor::Shard;
 use elpis_node_api::{Link, LinkError, Role};
 use elpis_sources::network::{self, NetworkConfig};
 use elpis_tentacle::server::{self as tentacle, AgentTls, ServerConfig};
-use elpis_tls::given::AGENTS_PASSWORD;
+use elpis_tls::custom_cert::AGENTS_PASSWORD;
 use elpis_vip::AddressError;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
@@ -92,17 +92,17 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     let machine = options.update_orders.map(|orders| Arc::new(Appliance { orders }));
     let config = AgentConfig {
         measured: options.profile == Profile::Auto,
-        backups: keeps.then(|| crate::operate::backup::maker(options.data.clone())),
+        backups: keeps.then(|| crate::commands::backup::maker(options.data.clone())),
         database: keeps.then(|| Hand::new(move |wires| elpis_database::run(database.clone(), wires))),
         socket: options.data.join("run/node.sock"),
-        cards: options.follow_address.then(|| Cards(Arc::new(crate::cards::all))),
+        cards: options.follow_address.then(|| Cards(Arc::new(crate::interfaces::all))),
         roles,
         users,
         accounts: crate::accounts::maker(),
         // A cluster on the loopback interface has no network on which to receive beacons.
         beacons: (!options.listen.ip().is_loopback()).then_some(elpis_cluster::beacon::GROUP),
-        newcomer: machine.clone().map(|machine| -> Arc<dyn agent::waiting::Newcomer> { machine }),
-        machine: machine.map(|machine| -> Arc<dyn agent::update::Machine> { machine }),
+        newcomer: machine.clone().map(|machine| -> Arc<dyn daemon::discovery::Newcomer> { machine }),
+        machine: machine.map(|machine| -> Arc<dyn daemon::update::Machine> { machine }),
         raft: raft_node::Config {
             data_dir: options.data,
             name: options.name,
@@ -114,7 +114,7 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
             profile,
         },
     };
-    serve(async move |stop| Ok(agent::run(config, stop).await?))
+    serve(async move |stop| Ok(daemon::run(config, stop).await?))
 }
 
 /// Maps the UID of each service's user to its role, if `enabled`. Also clears the ambient capabilities, so
@@ -149,7 +149,7 @@ pub(crate) fn db_gate(options: DbGateOptions) -> ExitCode {
         let link = Link::connect(&options.place.socket, Role::DbGate).await?;
         let keys = options.keys.unwrap_or_else(|| options.place.data.clone());
         let config = GateConfig { data: options.place.data, keys, listen: options.listen };
-        until_superseded(&link, gate::run(config, link.clone(), stop)).await
+        until_superseded(&link, proxy::run(config, link.clone(), stop)).await
     })
 }
 
@@ -297,7 +297,7 @@ pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
 fn agents_password(data: &Path, named: Option<&Path>) -> Result<Option<String>> {
     let usual = data.join("tentacle.password");
     let Some(file) = named.or_else(|| usual.exists().then_some(&*usual)) else { return Ok(None) };
-    let password = crate::operate::secret::read(Some(file))?;
+    let password = crate::commands::secret::read(Some(file))?;
     anyhow::ensure!(
         !password.is_empty(),
         "{} is empty; write the password to it or delete it",
@@ -336,7 +336,7 @@ fn serve(work: impl AsyncFnOnce(CancellationToken) -> Result<()>) -> ExitCode {
             });
             tokio::select! {
                 done = work(stop) => done,
-                never = crate::service::tell() => match never {},
+                never = crate::sd_notify::tell() => match never {},
             }
         })
     };

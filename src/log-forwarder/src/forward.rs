@@ -4,7 +4,7 @@ use crate::Error;
 use crate::position::Positions;
 use crate::record::read;
 use crate::tls::{self, Server};
-use elpis_node_api::durable::write_whole;
+use elpis_node_api::atomic_file::write_whole;
 use elpis_node_api::status;
 use futures_util::{FutureExt, StreamExt};
 use socket2::SockRef;

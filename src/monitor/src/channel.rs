@@ -7,7 +7,7 @@ pub use mailbox::{Mailbox, ascii_host};
 pub use webhook::{SERVICES, Service, Webhook, parse_url, validate_url};
 
 use crate::alert::{Gateway, Phones, Program, Receiver, Rota, tells_typed};
-use crate::words::short;
+use crate::format::short;
 
 /// Where a channel delivers notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Builds a module's graph from its stored samples by aggregating a time window into buckets. Each value
 //! lasts until the next sample.
 
-mod spread;
+mod histogram;
 
+use histogram::Spread;
 use serde::Serialize;
-use spread::Spread;
 
 /// Maximum age, in seconds, of a value that is carried into the start of a window.
 pub const CARRY_S: i64 = 48 * 3600;

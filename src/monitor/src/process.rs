@@ -1,10 +1,10 @@
 //! Applies a sample to a module's state (docs/monitoring.md, "State of a module", "Time of a sample", "Stored
 //! samples").
 
-use crate::clean::{Cleaned, clean};
 use crate::event::state_event;
+use crate::normalize::{Cleaned, clean};
 use crate::{
-    Agent, Context, Event, Kind, Module, ModuleState, Reading, Status, Value, cron, flip_flop, judge,
+    Agent, Context, Event, Kind, Module, ModuleState, Reading, Status, Value, cron, flip_flop, threshold,
 };
 
 /// Seconds after which an unchanged value is stored again.
@@ -165,7 +165,7 @@ pub fn process(
         next.last_try = time;
     }
     let row = save.then_some((time, value));
-    let raw = match judge::judge(module, &text, number, reading.given_status, &state.data) {
+    let raw = match threshold::judge(module, &text, number, reading.given_status, &state.data) {
         Ok(raw) => raw,
         Err(why) => return not_judged(agent, module, state, next, (text, why), row, ctx),
     };
@@ -223,7 +223,7 @@ pub fn correct(
     let mut next = state.clone();
     let text = crate::five_decimals(number);
     let mut events = Vec::new();
-    let judged = judge::judge(module, &text, Some(number), None, &state.data);
+    let judged = threshold::judge(module, &text, Some(number), None, &state.data);
     // The sample was already counted when it arrived, so only a different status changes anything.
     if let Some(raw) = judged.ok().filter(|raw| *raw != state.last_known_status) {
         next.status_changes = next.status_changes.saturating_sub(1);

@@ -5,26 +5,26 @@
 //! expires, the service must stop acting. Invariant: this crate knows nothing about Raft, SQL or monitoring
 //! rules, so both sides can use it without depending on each other.
 
-mod both;
+pub mod atomic_file;
 mod client;
 mod clock;
-pub mod durable;
-mod gate;
+mod database_kind;
 mod heartbeat;
 mod http;
+mod lease_guard;
 pub mod log;
 mod metrics;
 mod role;
 pub mod status;
 mod types;
 
-pub use both::{Both, DatabaseKind};
 pub use client::Link;
 pub use clock::boottime_ms;
-pub use gate::Gate;
+pub use database_kind::{Both, DatabaseKind};
 pub use heartbeat::Progress;
 pub use http::{LinkError, file_body, long_post, request, request_text, upload};
 pub use hyper::Method;
+pub use lease_guard::Gate;
 pub use metrics::{ServiceHealth, ServiceMetrics};
 pub use role::{Chosen, Duty, Role};
 pub use types::*;

@@ -3,7 +3,7 @@
 
 use crate::notification::{Entry, State, single_line};
 use crate::{Curve, Notification};
-use elpis_monitor::words::short;
+use elpis_monitor::format::short;
 
 /// Maximum number of problems listed in a body. Further problems are only counted.
 const MAX_ENTRIES: usize = 50;

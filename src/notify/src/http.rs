@@ -2,7 +2,7 @@
 
 use crate::notification::single_line;
 use crate::{Outcome, Retry};
-use elpis_monitor::words::short;
+use elpis_monitor::format::short;
 use elpis_tls::outbound::Outbound;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;

@@ -12,16 +12,16 @@
 
 mod body;
 mod channels;
-mod curve;
-mod engine;
 mod http;
 mod notification;
 mod sender;
+mod snmp_engine;
+mod sparkline;
 mod transport;
 
-pub use curve::Curve;
 pub use elpis_tls::outbound::OutboundSettings;
-pub use engine::{BootCounter, Engine};
 pub use notification::{Cause, Item, Notification};
 pub use sender::{Channel, Sender, Settings, SmtpSettings};
+pub use snmp_engine::{BootCounter, Engine};
+pub use sparkline::Curve;
 pub use transport::{Outcome, Properties, Retry, Transport};

@@ -3,7 +3,7 @@
 use crate::Curve;
 use elpis_monitor::Status;
 use elpis_monitor::alert::News;
-use elpis_monitor::words::short;
+use elpis_monitor::format::short;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::{HashMap, HashSet};

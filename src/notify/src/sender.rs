@@ -6,7 +6,7 @@ use crate::channels::sms::SmsTransport;
 use crate::channels::snmp::SnmpTransport;
 use crate::channels::syslog::SyslogTransport;
 use crate::channels::webhook::WebhookTransport;
-use crate::engine::{BootCounter, EngineCache};
+use crate::snmp_engine::{BootCounter, EngineCache};
 use crate::transport::Guarded;
 use crate::{Transport, http};
 use elpis_command_runner::Runner;

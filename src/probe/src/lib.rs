@@ -10,20 +10,20 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod bound;
+mod batching;
+mod concurrency;
 mod icmp;
 mod pattern;
+mod resolve;
 mod snmp;
-mod target;
 mod tcp;
-mod together;
 mod udp;
 
 use elpis_monitor::{Check, ModuleType};
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
-pub use together::{Question, together};
+pub use batching::{Question, together};
 
 /// Callback that is invoked immediately before each packet is sent. If it returns `false`, the packet must
 /// not be sent.
@@ -146,8 +146,8 @@ pub struct Prober {
     limits: Limits,
     ask: Ask,
     places: Arc<Semaphore>,
-    targets: bound::Targets,
-    resolver: target::Resolver,
+    targets: concurrency::Targets,
+    resolver: resolve::Resolver,
     icmp: icmp::Engine,
     snmp: snmp::Snmp,
 }
@@ -163,8 +163,8 @@ impl Prober {
     pub fn new(limits: Limits, gate: Gate) -> Prober {
         Prober {
             places: Arc::new(Semaphore::new(limits.in_flight.max(1))),
-            targets: bound::Targets::new(limits.per_target.max(1)),
-            resolver: target::Resolver::default(),
+            targets: concurrency::Targets::new(limits.per_target.max(1)),
+            resolver: resolve::Resolver::default(),
             icmp: icmp::Engine::default(),
             snmp: snmp::Snmp::default(),
             ask: Ask(gate),
@@ -197,7 +197,7 @@ impl Prober {
             (0..group.len()).for_each(|at| give(at, result(Err(failure.clone()), Duration::ZERO)));
         };
         // Take one permit per check, because the batch may be split into individual requests.
-        let places = bound::permits(group.len(), self.limits.in_flight.max(1));
+        let places = concurrency::permits(group.len(), self.limits.in_flight.max(1));
         let Ok(mut places) = self.places.clone().acquire_many_owned(places).await else {
             return fail(Failure::Withdrawn);
         };
@@ -211,7 +211,7 @@ impl Prober {
             None => return fail(Failure::failed("the target has no address")),
         };
         let start = tokio::time::Instant::now();
-        if !together::is_snmp(group[0].kind) {
+        if !batching::is_snmp(group[0].kind) {
             for (at, question) in group.iter().enumerate() {
                 let found = self.probe(question, &addresses).await;
                 give(at, result(found, start.elapsed()));
@@ -229,7 +229,7 @@ impl Prober {
             // Release permits as results arrive, so that one slow OID does not hold the permits of the whole
             // batch.
             left -= 1;
-            bound::keep(&mut places, left);
+            concurrency::keep(&mut places, left);
             turn.keep(left);
             let found = snmp::judge(got, group[at].kind.kind(), self.limits.snmp_dead_is_zero);
             give(at, result(found, start.elapsed()));

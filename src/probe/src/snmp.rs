@@ -1,10 +1,10 @@
 //! SNMP v1 and v2c GET requests for the OIDs of one device, with several OIDs per request if the device
 //! supports that. Only this module and its submodules use the SNMP library.
 
+mod batch;
 mod capacity;
-mod group;
+mod transport;
 mod value;
-mod wire;
 
 pub(crate) use async_snmp::CommunityVersion as Version;
 pub(crate) use capacity::MOST;
@@ -12,17 +12,17 @@ pub(crate) use value::judge;
 
 use crate::{Ask, Failure};
 use async_snmp::{Community, Oid};
+use batch::Group;
 use capacity::Capacities;
 use elpis_monitor::Check;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use group::Group;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::str::FromStr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use wire::{Device, Sockets};
+use transport::{Device, Sockets};
 
 /// If a multi-OID request is still unanswered after the timeout divided by this number, its OIDs are also
 /// requested individually.
@@ -136,7 +136,7 @@ impl Snmp {
             for request in requests.drain(..) {
                 ask.may_send()?;
                 let oids = group.oids(&request);
-                asked.push(async move { (request, wire::get(socket, device, &oids, deadline).await) });
+                asked.push(async move { (request, transport::get(socket, device, &oids, deadline).await) });
             }
             requests = tokio::select! {
                 answered = asked.next() => {

@@ -13,12 +13,12 @@
 #![warn(missing_docs)]
 
 mod backlog;
-mod judge;
+mod client;
 mod types;
 mod wire;
 
 pub use backlog::Backlog;
-pub use judge::{Heard, Judge, Way};
+pub use client::{Heard, Judge, Way};
 pub use types::*;
 pub use wire::{Frames, WireError, frame};
 

@@ -5,9 +5,9 @@
 //! channel. While a data server is unreachable, checks continue and their results are queued.
 
 mod checks;
+mod connections;
 mod engine;
-mod judges;
-pub mod planner;
+pub mod scheduler;
 
 use elpis_node_api::{Link, LinkError, Role};
 use engine::Engine;

@@ -1,10 +1,10 @@
 //! The audit log. Its table was added in schema 4. During a rolling update, a newer version may run against a
 //! database without the table; changes are then recorded only in the process log.
 
+use crate::agent_info::is_older;
 use crate::bulk::cut;
 use crate::columns::Reader;
 use crate::command::{Act, Touched};
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};

@@ -1,8 +1,8 @@
 //! Custom console certificates and their private keys, stored in the database so that backups include them.
 //! They are rows of `tdelivery`, which only consoles and workers may read.
 
+use crate::agent_info::is_older;
 use crate::batch::fenced;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Secret, Store, StoreError, Writer};

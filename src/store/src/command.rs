@@ -36,10 +36,13 @@ macro_rules! setting {
     };
 }
 
+mod ack_link;
 mod agents;
+mod channels;
 mod checks;
 mod compounds;
 mod config;
+mod delete;
 mod delivery;
 mod downtimes;
 mod events;
@@ -47,24 +50,24 @@ mod general;
 mod groups;
 mod history;
 mod jobs;
-mod links;
-mod messages;
+mod lookup;
 mod module_alerts;
 mod modules;
-mod names;
+mod notifications;
 mod problems;
-mod remove;
 mod restore;
 mod rotation;
 mod rules;
 mod undo;
 mod users;
-mod ways;
 
+pub use ack_link::{Linked, TakeByLink};
 pub use agents::{AddAgent, SetAgents};
+pub use channels::{DeleteWay, PutWay, TestWays, WAY, WaySettings};
 pub use checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
 pub use compounds::{COMPOUND, DeleteCompound, PutCompound};
 pub use config::{ApplyConfig, Config, ConfigAgent, ConfigGroup, ConfigModule};
+pub use delete::{DeleteAgent, DeleteModule};
 pub use delivery::{DELIVERY, Delivery, SetDelivery};
 pub use downtimes::{AddDowntime, EndDowntime};
 pub use events::{EventState, MarkEvents};
@@ -75,17 +78,14 @@ pub use history::{
 };
 pub(crate) use jobs::ASK_JOB;
 pub use jobs::{COMPACTION, MAINTENANCE, RunJob, RunMaintenance};
-pub use links::{Linked, TakeByLink};
-pub use messages::DecideMessage;
 pub use module_alerts::{AlertMode, ForceAlert, SetAlertMode};
 pub use modules::SetModules;
+pub use notifications::DecideMessage;
 pub use problems::{Acknowledge, HandBack};
-pub use remove::{DeleteAgent, DeleteModule};
 pub use restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};
 pub use rules::{DeleteRule, PutRule, RULE, RuleSettings, SetUpAlerts};
 pub use undo::Undo;
 pub use users::{AddUser, DeleteUser, SetPassword, SetUser};
-pub use ways::{DeleteWay, PutWay, TestWays, WAY, WaySettings};
 
 use crate::audit::{self, By};
 use crate::batch::{Stop, fenced};
@@ -115,17 +115,17 @@ pub(crate) const STATEMENTS: &[&[(&str, &str)]] = &[
     groups::STATEMENTS,
     history::STATEMENTS,
     jobs::STATEMENTS,
-    links::STATEMENTS,
-    messages::STATEMENTS,
+    ack_link::STATEMENTS,
+    notifications::STATEMENTS,
     module_alerts::STATEMENTS,
     modules::STATEMENTS,
-    names::STATEMENTS,
+    lookup::STATEMENTS,
     problems::STATEMENTS,
-    remove::STATEMENTS,
+    delete::STATEMENTS,
     restore::STATEMENTS,
     rules::STATEMENTS,
     users::STATEMENTS,
-    ways::STATEMENTS,
+    channels::STATEMENTS,
 ];
 #[cfg(feature = "testdb")]
 pub(crate) fn texts() -> Vec<String> {

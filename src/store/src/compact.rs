@@ -12,13 +12,13 @@ pub use settings::{Compaction, CompactionOff, SetCompaction};
 
 use crate::batch::{Stop, fenced};
 use crate::bulk::{Bulk, finite};
-use crate::curve::needless;
 use crate::jobs::REMEMBER;
+use crate::late_samples::needless;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};
 use elpis_monitor::ModuleType;
-use elpis_monitor::compact::{Stored, Thinned, may_thin, thin};
+use elpis_monitor::downsample::{Stored, Thinned, may_thin, thin};
 use serde::{Deserialize, Serialize};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;

@@ -1,21 +1,21 @@
 //! The history database: a second database server to which old samples and events are archived. The main
 //! database holds its settings ([`crate::HistorySettings`]) and the archiving progress ([`Progress`]).
 
+mod archiver;
 mod events;
-mod mover;
-mod place;
 mod plan;
 mod read;
-mod there;
+mod setup;
+mod target;
 
-pub use mover::Moved;
+pub use archiver::Moved;
 #[cfg(feature = "testdb")]
-pub(crate) use mover::texts;
-pub use place::{HistoryLook, claim_history, keep_in_history, look_at_history, make_history};
+pub(crate) use archiver::texts;
 pub use plan::{Course, Progress};
 #[cfg(feature = "testdb")]
 pub(crate) use read::STATEMENTS as OF_READERS;
 pub(crate) use read::{ANSWER, Seam, Side, TOTAL, old};
+pub use setup::{HistoryLook, claim_history, keep_in_history, look_at_history, make_history};
 
 use crate::error::number;
 use crate::{History, StoreError};

@@ -4,9 +4,9 @@
 //! During a rolling update the tables may not exist yet. Each node then counts crashes on its own, and new
 //! agents are not limited.
 
+use crate::agent_info::is_older;
 use crate::batch::{Stop, fenced};
 use crate::bulk::{Bulk, cut};
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};

@@ -1,10 +1,10 @@
 //! The state of singleton jobs (`tjob`), one row per job. The worker that owns a job writes the row under the
 //! job's own fence, so a previous owner can no longer change it.
 
+use crate::agent_info::is_older;
 use crate::batch::{fenced, write};
 use crate::bulk::cut;
 use crate::columns::Reader;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};

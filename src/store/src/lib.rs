@@ -13,8 +13,8 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod access;
-mod accounts;
+mod agent_info;
+mod agent_overrides;
 mod alerts;
 mod audit;
 mod batch;
@@ -25,25 +25,25 @@ mod columns;
 mod command;
 mod compact;
 mod create;
-mod curve;
+mod db_accounts;
+mod diagnostics;
+mod downgrade;
 mod endpoint;
 mod error;
-mod facts;
 mod fence;
-mod happened;
 mod history;
-mod info;
 mod intake;
 mod jobs;
-mod keep;
-mod ledger;
+mod late_samples;
 mod load;
 mod migrate;
-mod own;
-mod past;
+mod module_events;
 mod pool;
 mod purge;
 mod read;
+mod retention;
+mod run_history;
+mod samples;
 mod self_monitoring;
 mod server;
 mod statements;
@@ -51,11 +51,9 @@ mod states;
 mod storage;
 #[cfg(feature = "testdb")]
 pub mod testdb;
-mod unpack;
-mod zone;
+mod timezone;
+mod users;
 
-pub use access::{AccessError, AccessRole, Account, complete_access, count_agents, provide_access};
-pub use accounts::{OpenSession, Session, User, UserRow};
 pub use alerts::{
     AGGREGATE_MODULES, Alerting, Alerts, Compound, Fate, Handed, Message, MessageFilter, MessageKind,
     MessageRow, Outgoing, Turn, Undelivered, Way,
@@ -66,35 +64,37 @@ pub use changes::Changes;
 pub use command::*;
 pub use compact::{Compacted, Compaction, CompactionOff, SetCompaction};
 pub use create::{Made, New};
-pub use curve::StoredRows;
+pub use db_accounts::{AccessError, AccessRole, Account, complete_access, count_agents, provide_access};
+pub use diagnostics::{DatabaseFacts, TableSize};
 pub use endpoint::{Endpoint, Secret};
 pub use error::{CommitError, StoreError};
-pub use facts::{DatabaseFacts, TableSize};
 pub use fence::Writer;
-pub use happened::Happened;
 pub use history::{
     Course, HistoryLook, Moved, Progress as HistoryProgress, claim_history, keep_in_history, look_at_history,
     make_history,
 };
 pub use intake::{LimitHit, LimitKind, ReportCrash};
 pub use jobs::{INTERRUPTED, JobRow, JobState};
-pub use keep::{KeepDays, SetKeepDays};
-pub use ledger::{LedgerReport, unpack_runs};
+pub use late_samples::StoredRows;
 pub use migrate::{Migrated, migrate};
-pub use past::{Past, SampleReader, Samples};
+pub use module_events::Happened;
 pub use pool::{Gate, Store};
 pub use purge::Purged;
-pub use purge::ordered::{MOST_COUNTED, OrderPurge, PurgeCount, PurgeOf};
+pub use purge::manual::{MOST_COUNTED, OrderPurge, PurgeCount, PurgeOf};
 pub use read::{
     AgentFilter, AgentOrder, AgentRow, Attention, EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList,
     EventNote, EventRow, FiredAlert, Group, GroupRow, Like, ModuleAlert, ModuleFilter, ModuleRow, Overview,
     Problem, ProblemOwner, ProblemPage, ProblemQuery,
 };
+pub use retention::{KeepDays, SetKeepDays};
+pub use run_history::{LedgerReport, unpack_runs};
+pub use samples::{Past, SampleReader, Samples};
 pub use self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
 pub use server::ServerRow;
 pub use states::{Seen, States};
 pub use storage::{Growth, Month, SampleSizes};
-pub use zone::{local_offset_s, zone};
+pub use timezone::{local_offset_s, zone};
+pub use users::{OpenSession, Session, User, UserRow};
 
 use elpis_monitor::{Agent, AgentInfo, AgentOwn, Module, ModuleState};
 

@@ -57,9 +57,9 @@ pub(crate) fn texts() -> Vec<String> {
 pub(crate) fn texts_of_files() -> Vec<String> {
     let mut texts = vec![list(KNOWN, "", 32)];
     texts.extend(STANDING.map(standing));
-    texts.extend(crate::curve::texts());
-    texts.extend(crate::info::texts());
-    texts.extend(crate::own::texts_of_load());
+    texts.extend(crate::late_samples::texts());
+    texts.extend(crate::agent_info::texts());
+    texts.extend(crate::agent_overrides::texts_of_load());
     texts
 }
 
@@ -187,12 +187,12 @@ async fn load_chunk(
         let loaded = LoadedAgent { agent, modules, seen, next_position, info, own, alerts };
         agents.insert(loaded.agent.id, loaded);
     }
-    for (agent, info) in crate::info::load(c, column, keys).await? {
+    for (agent, info) in crate::agent_info::load(c, column, keys).await? {
         if let Some(agent) = agents.get_mut(&agent) {
             agent.info = info;
         }
     }
-    for (agent, own) in crate::own::load(c, column, keys).await? {
+    for (agent, own) in crate::agent_overrides::load(c, column, keys).await? {
         if let Some(agent) = agents.get_mut(&agent) {
             agent.own = own;
         }

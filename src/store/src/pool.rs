@@ -40,7 +40,7 @@ pub(crate) struct Inner {
     /// Whether values packed into the agents' contact rows are supported: by all versions that read this
     /// database, and by its schema.
     values_known: [AtomicBool; 2],
-    pub(crate) missed: crate::info::Missed,
+    pub(crate) missed: crate::agent_info::Missed,
     pub(crate) history: crate::history::Side,
 }
 
@@ -73,7 +73,7 @@ impl Store {
             gate,
             ledger: AtomicBool::new(true),
             values_known: Default::default(),
-            missed: crate::info::Missed::default(),
+            missed: crate::agent_info::Missed::default(),
             history: crate::history::Side::default(),
         };
         let store = Store(Arc::new(inner));

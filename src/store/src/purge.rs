@@ -6,11 +6,11 @@ use crate::statements::statements;
 use crate::{CommitError, Store, Writer};
 use std::collections::HashMap;
 
-pub(crate) mod months;
-pub(crate) mod ordered;
+pub(crate) mod manual;
+pub(crate) mod partitions;
 #[cfg(feature = "testdb")]
-pub(crate) use months::LIST as MONTHS;
-pub(crate) use months::ahead as months_ahead;
+pub(crate) use partitions::LIST as MONTHS;
+pub(crate) use partitions::ahead as months_ahead;
 
 /// Maximum number of rows per DELETE.
 const BLOCK: u32 = 1000;
@@ -167,11 +167,12 @@ impl Store {
         purged.recounted = self.recount(w, now).await?;
         let expired = expired(numbers_start, keep.samples);
         // List the partitions under the fence, like any write, because dropping one cannot be undone.
-        let months = fenced!(self, w, "listing partitions", |c| Ok(months::list(c).await?))?;
+        let months = fenced!(self, w, "listing partitions", |c| Ok(partitions::list(c).await?))?;
         let mut conn = self.acquire().await.map_err(CommitError::NotDone)?;
         purged.months =
-            run!(conn, "maintaining partitions", |c| months::keep(c, &months, now, expired.as_ref()).await)
-                .map_err(CommitError::NotDone)?;
+            run!(conn, "maintaining partitions", |c| partitions::keep(c, &months, now, expired.as_ref())
+                .await)
+            .map_err(CommitError::NotDone)?;
         Ok(purged)
     }
 
@@ -188,7 +189,7 @@ impl Store {
             let gone = fenced!(self, w, "purging", |c| {
                 let query = binds.iter().fold(sqlx::query(sql), |query, bind| query.bind(*bind));
                 match query.bind(BLOCK).execute(&mut *c).await {
-                    Err(error) if LATER.contains(&table) && crate::info::is_older(&error) => Ok(0),
+                    Err(error) if LATER.contains(&table) && crate::agent_info::is_older(&error) => Ok(0),
                     done => Ok(done?.rows_affected()),
                 }
             })?;

@@ -1,9 +1,9 @@
 //! The state that self-monitoring stores besides the built-in agent's samples, and its queries about other
 //! components.
 
+use crate::agent_info::is_older;
 use crate::batch::{fenced, write};
 use crate::columns::{self, Reader, agent_columns, module_columns};
-use crate::info::is_older;
 use crate::jobs::{RECALL, REMEMBER};
 use crate::pool::run;
 use crate::statements::statements;

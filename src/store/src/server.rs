@@ -1,8 +1,8 @@
 //! The server list (`tserver`, `tserver_state`), maintained for users and external tools that read it.
 //! Self-monitoring writes it. It is informational: work is assigned in Raft.
 
+use crate::agent_info::is_older;
 use crate::bulk::{Binder, Bulk, cut};
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{ServerKind, Store, StoreError};

@@ -27,9 +27,9 @@ pub(crate) fn all() -> Vec<(String, String)> {
 #[cfg(feature = "testdb")]
 pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
     use crate::{
-        accounts, alerts, audit, batch::write, certificates, changes, command, compact, create, facts, fence,
-        happened, history, info, intake, jobs, keep, ledger, load, own, past, purge, read, self_monitoring,
-        server, storage, unpack,
+        agent_info, agent_overrides, alerts, audit, batch::write, certificates, changes, command, compact,
+        create, diagnostics, downgrade, fence, history, intake, jobs, load, module_events, purge, read,
+        retention, run_history, samples, self_monitoring, server, storage, users,
     };
     // Network servers of version 0.1.0, which still run during an update, write check results. They need none
     // of the statements that only reports require.
@@ -44,8 +44,8 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
                 create::STATEMENTS,
                 fence::STATEMENTS,
                 intake::STATEMENTS,
-                unpack::STATEMENTS,
-                &[("GROUPS", read::GROUPS), ("RECORDED", ledger::RECORDED)],
+                downgrade::STATEMENTS,
+                &[("GROUPS", read::GROUPS), ("RECORDED", run_history::RECORDED)],
                 alerts::texts::CASCADE,
                 alerts::texts::COMPOUND,
                 alerts::texts::RULES,
@@ -68,12 +68,12 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
                 fence::STATEMENTS,
                 jobs::STATEMENTS,
                 purge::STATEMENTS,
-                purge::ordered::job::STATEMENTS,
+                purge::manual::job::STATEMENTS,
                 compact::STATEMENTS,
                 &[
                     ("CHOSEN", compact::CHOSEN),
                     ("MONTHS", purge::MONTHS),
-                    ("LIMITS", keep::LIMITS),
+                    ("LIMITS", retention::LIMITS),
                     ("DELIVERY", command::READ_DELIVERY),
                     ("HEARTBEAT_IS_PAUSED", command::HEARTBEAT_IS_PAUSED),
                     ("COUNT_RESTORED", command::COUNT_RESTORED),
@@ -100,7 +100,7 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
             [
                 command::STATEMENTS,
                 &[
-                    accounts::STATEMENTS,
+                    users::STATEMENTS,
                     alerts::texts::MESSAGES,
                     alerts::texts::RULES,
                     alerts::texts::COMPOUND,
@@ -111,17 +111,17 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
                     certificates::STATEMENTS,
                     &[("RESCHEDULE", write::RESCHEDULE)],
                     create::STATEMENTS,
-                    facts::STATEMENTS,
+                    diagnostics::STATEMENTS,
                     fence::STATEMENTS,
-                    happened::STATEMENTS,
+                    module_events::STATEMENTS,
                     history::OF_READERS,
-                    info::STATEMENTS,
+                    agent_info::STATEMENTS,
                     &[("JOBS", jobs::ALL)],
-                    keep::STATEMENTS,
-                    ledger::STATEMENTS,
-                    own::STATEMENTS,
-                    purge::ordered::STATEMENTS,
-                    past::STATEMENTS,
+                    retention::STATEMENTS,
+                    run_history::STATEMENTS,
+                    agent_overrides::STATEMENTS,
+                    purge::manual::STATEMENTS,
+                    samples::STATEMENTS,
                     read::OF_EVENTS,
                     read::OF_MODULE_ALERTS,
                     read::OF_PROBLEMS,
@@ -141,7 +141,7 @@ pub(crate) fn of_role(role: AccessRole) -> Vec<(String, String)> {
                 write::texts_of_operators(),
                 alerts::texts::of_operators(),
                 command::texts(),
-                own::texts_of_operators(),
+                agent_overrides::texts_of_operators(),
             ],
         ),
     };

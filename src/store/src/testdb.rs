@@ -172,7 +172,7 @@ pub fn statements() -> Vec<(String, String)> {
 /// Returns a role's statements, and its privileges as (table, privilege).
 #[allow(clippy::type_complexity)] // two plain lists
 pub fn role(role: AccessRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static str)>) {
-    (crate::statements::of_role(role), crate::access::privileges(role))
+    (crate::statements::of_role(role), crate::db_accounts::privileges(role))
 }
 
 /// Formats a row. The text protocol returns every value as text.

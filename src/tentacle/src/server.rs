@@ -1,15 +1,15 @@
 //! `elpis tentacle-server`: receives agents' files and writes them to the spool. Each file is on two disks
 //! before the second `SEND OK`.
 
-mod away;
-mod copies;
 mod files;
-mod groups;
-mod holder;
+mod group_commit;
 mod metrics;
+mod rejections;
 mod relay;
+mod replica_batches;
+mod replica_store;
+mod replication;
 mod session;
-mod together;
 
 pub use files::{FilterError, Filters};
 
@@ -17,11 +17,11 @@ use crate::peer::{self, Peers};
 use crate::protocol;
 use crate::spool::{Intake, Limits, Spool, SpoolError};
 use crate::tls::NodeKey;
-use away::{Notices, TurnedAway};
-use copies::Copies;
 use elpis_node_api::{Map, NodeId, Progress};
 use elpis_tls::{Shown, TlsError};
-use holder::Holder;
+use rejections::{Notices, TurnedAway};
+use replica_store::Holder;
+use replication::Copies;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -35,19 +35,19 @@
 //! disk I/O, so use a blocking thread.
 
 mod bad;
+mod dir_cache;
 mod disk;
 mod entry;
 mod intake;
 mod journal;
-mod quiet;
 mod recover;
 mod segment;
 mod tail;
 
 pub use bad::BadLosses;
+pub use dir_cache::Quiet;
 pub use entry::{Entry, EntryId, Header, Stored};
 pub use intake::{Accepted, Intake, Offer};
-pub use quiet::Quiet;
 pub use tail::{Came, Tail};
 
 pub(crate) use intake::LARGE;

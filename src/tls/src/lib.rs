@@ -7,13 +7,13 @@
 #![warn(missing_docs)]
 
 pub mod client;
-pub mod given;
+pub mod custom_cert;
 pub mod outbound;
-mod shown;
+mod resolver;
 mod trust;
 mod verify;
 
-pub use shown::{Shown, make, seen};
+pub use resolver::{Shown, make, seen};
 pub use trust::Trust;
 pub use verify::{Verifier, carrying, spki_pin};
 

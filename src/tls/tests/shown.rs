@@ -1,7 +1,7 @@
 //! Replacing the certificate of a TLS port while the port is open.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // a panic fails the test
 
-use elpis_tls::{Shown, Verifier, client, fingerprint, given, seen};
+use elpis_tls::{Shown, Verifier, client, custom_cert, fingerprint, seen};
 use rustls::ClientConfig;
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn pair(name: &str) -> (String, String) {
 async fn what_is_given_is_shown_until_it_is_gone_and_nothing_broken_ever_is() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
-    let (certificate, key, file) = (path("own.crt"), path("own.key"), path(given::FILE));
+    let (certificate, key, file) = (path("own.crt"), path("own.key"), path(custom_cert::FILE));
     elpis_tls::make(&certificate, &key, "north", [10, 0, 0, 1].into()).unwrap();
     let port = Shown::open(&certificate, &key, Some(file.clone())).unwrap();
     let own = port.facts().0;
@@ -97,5 +97,5 @@ async fn what_is_given_is_shown_until_it_is_gone_and_nothing_broken_ever_is() {
 
 /// Writes the file atomically, as the console does.
 fn write(path: &Path, body: &[u8]) {
-    elpis_node_api::durable::write_whole(path, body, 0o640).unwrap();
+    elpis_node_api::atomic_file::write_whole(path, body, 0o640).unwrap();
 }

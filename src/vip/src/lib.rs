@@ -14,20 +14,20 @@
 #![warn(missing_docs)]
 
 mod arp;
-mod keeper;
-mod kernel;
-mod wire;
+mod ethernet;
+mod manager;
+mod netlink;
 
 use elpis_node_api::{Link, LinkError, Role};
-use keeper::{Act, Keeper};
-use kernel::Kernel;
+use ethernet::Wire;
+use manager::{Act, Keeper};
+use netlink::Kernel;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use wire::Wire;
 
 /// Polling intervals: while an address is held or desired, and while idle.
 const BUSY: Duration = Duration::from_millis(50);

@@ -1,6 +1,6 @@
 //! The worker's database connection, which follows the cluster map from one primary to the next.
 
-use crate::trouble::Trouble;
+use crate::health::Trouble;
 use elpis_node_api::Link;
 use elpis_store::{Endpoint, Secret, Store, StoreError};
 use std::sync::Arc;

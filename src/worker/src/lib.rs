@@ -14,19 +14,20 @@
 #![warn(missing_docs)]
 
 mod database;
-mod holder;
+mod health;
 mod job;
 pub mod jobs;
-mod next;
-mod trouble;
+mod runner;
+mod schedule;
 
 pub use job::{Job, Needs, NodeContext, Outcome, Run};
-pub use next::Schedule;
+pub use schedule::Schedule;
 
 use database::Database;
 use elpis_node_api::{Link, LinkError, Role};
 use elpis_store::Writer;
-use holder::{Held, Holder};
+use health::Trouble;
+use runner::{Held, Holder};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +35,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use trouble::Trouble;
 
 /// Interval between checks of whether the lease is valid.
 const LOOK: Duration = Duration::from_millis(100);

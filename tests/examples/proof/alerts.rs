@@ -2,10 +2,10 @@
 //! has its own agent, so a recording SMTP server and webhook receiver can count the notifications per alert.
 
 use crate::dev::Dev;
+use crate::faults;
 use crate::recorder::{Manner, Recorder};
 use crate::report::{Report, percentile};
 use crate::sender::deliver;
-use crate::strike;
 use anyhow::{Context, Result, ensure};
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -236,9 +236,9 @@ async fn faults(world: &World, kills: u32, report: &mut Report) -> Result<()> {
 async fn one(dev: &Dev, number: u32) -> Result<String> {
     let status = dev.status("").await?;
     match number % 4 {
-        0 => strike::node(dev, &status["master"]).await,
-        1 => strike::node(dev, &status["database"]["primary"]).await,
-        2 => strike::server(dev, &status["jobs"]["alerts"], "worker").await,
-        _ => strike::server(dev, &status["jobs"]["alerts"], "data-server").await,
+        0 => faults::node(dev, &status["master"]).await,
+        1 => faults::node(dev, &status["database"]["primary"]).await,
+        2 => faults::server(dev, &status["jobs"]["alerts"], "worker").await,
+        _ => faults::server(dev, &status["jobs"]["alerts"], "data-server").await,
     }
 }

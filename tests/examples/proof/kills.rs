@@ -2,8 +2,8 @@
 //! every orphaned module has stored its next result, then checks the run history.
 
 use crate::dev::{Dev, LOOK, all_owned, database_well, is_up, line};
-use crate::machine::Stalls;
 use crate::report::{Report, percentile, spread};
+use crate::stall_monitor::Stalls;
 use crate::tail::{Run, Tail, unix_ms};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};

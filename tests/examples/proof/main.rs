@@ -4,23 +4,23 @@
 //! The only self-reported cluster state that it trusts is ownership. It reads results from the database with
 //! its own reader, sends reports with its own client, and compares both with the expected data.
 
+mod add_node;
 mod alerts;
+mod archiving;
 mod dev;
 mod drain;
 mod dump;
+mod faults;
 mod files;
 mod kills;
-mod machine;
-mod past;
 #[allow(dead_code, clippy::unwrap_used)] // shared with the system tests
 #[path = "../../tests/system/support/recorder.rs"]
 mod recorder;
 mod report;
 mod sender;
+mod stall_monitor;
 mod stalls;
-mod strike;
 mod tail;
-mod third;
 mod update;
 
 use anyhow::{Context, Result, ensure};
@@ -157,7 +157,7 @@ async fn run(options: &Options, program: &Path, report: &mut Report) -> Result<(
         }
     }
     if wanted(Part::Third) {
-        third::run(program, options.checks, report).await?;
+        add_node::run(program, options.checks, report).await?;
     }
     if wanted(Part::Files) {
         files::run(program, options.files, options.rounds, options.seed, report).await?;
@@ -169,7 +169,7 @@ async fn run(options: &Options, program: &Path, report: &mut Report) -> Result<(
         alerts::run(program, options.alert_kills, report).await?;
     }
     if wanted(Part::Past) {
-        past::run(program, options.samples, options.move_kills, report).await?;
+        archiving::run(program, options.samples, options.move_kills, report).await?;
     }
     Ok(())
 }

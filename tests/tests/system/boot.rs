@@ -6,19 +6,19 @@
 use crate::support::{Turn, debian as packages, dev, turn};
 
 mod api;
+mod cluster;
 mod debian;
 mod disk;
 mod encrypted;
-mod enrol;
 mod guest;
 mod logs;
+mod secure_boot;
 mod shell;
 mod ssh;
+mod switch;
 mod terminal;
-mod three;
 mod tpm;
 mod updates;
-mod wire;
 
 use api::{Api, CHOSEN};
 use disk::Disk;

@@ -4,14 +4,14 @@
 use crate::support::{dev, turn, writers};
 
 mod backup;
+mod binlogs;
 mod disk;
 mod eio;
 mod faults;
 mod hang;
-mod logs;
 mod lost;
+mod quorum_loss;
 mod replace;
-mod survivor;
 mod world;
 
 use faults::Fault;

@@ -5,8 +5,8 @@
 
 use crate::support::{Turn, turn, writers};
 
-mod addresses;
 mod partition;
+mod virtual_ip;
 mod world;
 
 use std::time::Duration;

@@ -18,6 +18,6 @@ mod image;
 mod operating;
 mod released;
 mod roles;
+mod sd_notify;
 mod self_monitoring;
-mod service;
 mod support;

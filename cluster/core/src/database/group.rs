@@ -1,6 +1,6 @@
 //! The replicated state of a database group, and the Raft entries that change it.
 
-use crate::planted;
+use crate::mutants;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -223,7 +223,7 @@ impl Group {
                     // The new primary may be the only node that holds the latest acknowledged commits.
                     self.mode = match self.ack_set.is_empty() {
                         true => Mode::Single,
-                        false if planted::on("heirs-before-proof") => Mode::Sync,
+                        false if mutants::on("heirs-before-proof") => Mode::Sync,
                         false => Mode::Waiting,
                     };
                 }

@@ -1,17 +1,17 @@
 //! Plans the next Raft entry for a database group and the command for each supervisor.
 
 mod disk;
-mod hand_over;
+mod handover;
 mod isolated;
 mod leaving;
 #[cfg(test)]
-mod world;
+mod test_cluster;
 
+use super::disk_space::Room;
 use super::group::{Entry, Group, Mode};
-use super::pace::Pace;
-use super::room::Room;
 use super::supervise::{Local, Memory};
-use crate::planted;
+use super::throttle::Pace;
+use crate::mutants;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -223,17 +223,17 @@ impl Planner {
             })
         };
         // A replica that has restarted since has lost transactions that it had received.
-        let whole = |report: &Report| report.memory.whole || planted::on("restarted-acker-counts");
+        let whole = |report: &Report| report.memory.whole || mutants::on("restarted-acker-counts");
         let is_frozen = |node: &NodeId| stands(node).is_some_and(whole);
         let frozen: BTreeSet<NodeId> = heirs.iter().copied().filter(is_frozen).collect();
-        let enough = frozen == heirs || (planted::on("promotion-without-a-member") && !frozen.is_empty());
+        let enough = frozen == heirs || (mutants::on("promotion-without-a-member") && !frozen.is_empty());
         let all = !heirs.is_empty() && enough;
         let waited = self.lasting(primary, "failing over", true, now_ms);
         // Never undo a freeze, because a report of the frozen state may still be in flight. A leader that did
         // not see this failover start cannot know whether a freeze was commanded.
         let began_here = self.steady == Some(group.epoch);
         let may_hand_over = began_here && waited < HAND_OVER_MS;
-        if may_hand_over && hand_over::is_on(group, current) {
+        if may_hand_over && handover::is_on(group, current) {
             // Planned switchover: the primary stops writing, and the preferred candidate receives the
             // remaining transactions.
             plan.orders.insert(primary, Order::Yield);

@@ -1,8 +1,8 @@
 //! Decides the next action that a node's supervisor takes on its database server.
 
+use super::disk_space::Room;
 use super::plan::{Order, Reach};
-use super::room::Room;
-use crate::planted;
+use crate::mutants;
 use elpis_node_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -204,7 +204,7 @@ fn lead(
         return (memory.fenced != Some(epoch)).then_some(Action::Start { master: true });
     }
     // No other node was able to take over, so only a restart helps.
-    if local.hangs && !planted::on("hanging-primary-stays") {
+    if local.hangs && !mutants::on("hanging-primary-stays") {
         return Some(Action::Kill);
     }
     if local.source.is_some() {
@@ -220,7 +220,7 @@ fn lead(
         (memory.synced, memory.dropped) = (false, BTreeSet::new());
         return Some(Action::SetSemiMaster { on: sync });
     }
-    if memory.fenced != Some(epoch) && !planted::on("gate-before-fence") {
+    if memory.fenced != Some(epoch) && !mutants::on("gate-before-fence") {
         return Some(Action::WriteFence { epoch });
     }
     if memory.leading != Some(epoch) {

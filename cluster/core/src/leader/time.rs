@@ -4,7 +4,7 @@
 //! time. Cluster time is therefore unavailable until a majority of the clocks is known, and a clock that is
 //! far off moves it only if a majority agrees with that clock.
 
-use crate::planted;
+use crate::mutants;
 
 /// Clocks within this distance agree. If cluster time is further than this from the median clock, it is
 /// stepped instead of slewed.
@@ -52,7 +52,7 @@ impl ClusterTime {
             self.offset_ms = sure.or((boot_ms - since >= UNCLEAR_MS).then_some(low));
             return;
         };
-        let any = planted::on("few-clocks-jump");
+        let any = mutants::on("few-clocks-jump");
         let target = if (low - at).abs() <= (high - at).abs() && !any { low } else { high };
         let apart = target - at;
         if apart.abs() <= AGREE_MS {

@@ -1,4 +1,4 @@
-use super::margins::{Gauge, Margins, What};
+use super::headroom::{Gauge, Margins, What};
 use super::*;
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -277,7 +277,7 @@ impl ClusterState {
             return Err(Refused::NotLive(id));
         }
         node.state = NodeState::Down;
-        if !crate::planted::on("session-not-raised") {
+        if !crate::mutants::on("session-not-raised") {
             node.session += 1;
         }
         node.hold.lost(at_ms);

@@ -2,9 +2,9 @@
 //! both. Failover relies on the behaviour shown here, so run these scripts before moving to another MariaDB
 //! release series.
 
+mod model;
 mod real;
 mod scripts;
-mod twin;
 
 use scripts::{SCRIPTS, Trio};
 
@@ -26,7 +26,7 @@ fn the_twin_answers_as_the_servers_do() {
         for (turn, mut real) in trios.into_iter().enumerate() {
             scope.spawn(move || {
                 for (name, script) in SCRIPTS.iter().skip(turn).step_by(TRIOS) {
-                    let mut twin = twin::Twin::new();
+                    let mut twin = model::Twin::new();
                     script(&mut twin);
                     real.fresh();
                     script(&mut real);

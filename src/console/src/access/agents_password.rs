@@ -2,8 +2,8 @@
 //! access.
 
 use crate::app::App;
-use elpis_node_api::durable::{remove, write_whole};
-use elpis_tls::given::{AGENTS_PASSWORD, GIVEN};
+use elpis_node_api::atomic_file::{remove, write_whole};
+use elpis_tls::custom_cert::{AGENTS_PASSWORD, GIVEN};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::app::App;
 use elpis_store::Secret;
-use elpis_tls::given;
+use elpis_tls::custom_cert;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const EVERY: Duration = Duration::from_secs(5);
 /// Copies the custom certificate in `dir` to the database, and reports the active certificate's expiry to
 /// self-monitoring, until shutdown.
 pub(crate) async fn keep_certificate(app: &App, folder: &Path) {
-    let file = folder.join(given::FILE);
+    let file = folder.join(custom_cert::FILE);
     // The certificate last stored for this node. It is unknown at startup and assumed to be empty, so that a
     // certificate restored from a lost cluster's backup is not deleted.
     let mut kept = Secret::default();
@@ -22,8 +22,8 @@ pub(crate) async fn keep_certificate(app: &App, folder: &Path) {
             app.link.progress().update_metrics(|metrics| metrics.certificate_expires = Some(expires));
             tokio::time::sleep(EVERY).await;
             let path = file.clone();
-            let pem = match tokio::task::spawn_blocking(move || given::read(&path)).await {
-                Ok(Ok(pem)) if given::parse(&pem).is_ok() => {
+            let pem = match tokio::task::spawn_blocking(move || custom_cert::read(&path)).await {
+                Ok(Ok(pem)) if custom_cert::parse(&pem).is_ok() => {
                     Secret::new(String::from_utf8_lossy(&pem).into_owned())
                 }
                 Ok(Err(error)) if error.kind() == ErrorKind::NotFound => Secret::default(),

@@ -1,7 +1,7 @@
 //! The console's database connection. It follows the endpoint that the node daemon announces and maintains
 //! the console's fence row.
 
-use crate::refusal::Refused;
+use crate::error::Refused;
 use axum::http::StatusCode;
 use elpis_node_api::{Gate, Link};
 use elpis_store::{CommitError, Endpoint, Secret, SelfMonitoringState, Store, StoreError, Writer};

@@ -3,8 +3,8 @@
 
 use super::{Caller, Who};
 use crate::app::App;
-use crate::asked::answer;
-use crate::refusal::Refused;
+use crate::error::Refused;
+use crate::query::answer;
 use crate::request_limits;
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};

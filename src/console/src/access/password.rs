@@ -5,15 +5,15 @@ use super::sign_in::{ADMIN, Origin, checked, hashed, limited, redirect};
 use super::{Caller, Filled, Person};
 use crate::api::{Answer, read};
 use crate::app::App;
-use crate::asked::Query;
+use crate::error::Refused;
 use crate::pages::{self, Oops};
-use crate::refusal::Refused;
+use crate::query::Query;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
-use elpis_node_api::durable;
+use elpis_node_api::atomic_file;
 use elpis_store::SetPassword;
 use serde::Deserialize;
 use serde_json::json;
@@ -221,7 +221,7 @@ pub(crate) async fn retire_first(app: &App, file: &std::path::Path) {
 /// Removes the file durably. Otherwise the status screen could show the obsolete password again after a power
 /// failure.
 async fn removed(file: std::path::PathBuf) -> std::io::Result<()> {
-    tokio::task::spawn_blocking(move || durable::remove(&file)).await?
+    tokio::task::spawn_blocking(move || atomic_file::remove(&file)).await?
 }
 
 /// Returns whether `initial` is still the administrator's password. Verification is CPU-intensive, so it runs

@@ -25,7 +25,7 @@ pub(crate) fn read_or_make(path: &Path, content: impl FnOnce() -> Result<String>
     let _ = std::fs::remove_file(&draft);
     // Sync the directory: the secret is used and stored elsewhere after this, so the file must survive a
     // power failure.
-    let written = written.and_then(|()| elpis_node_api::durable::sync_folder_of(path));
+    let written = written.and_then(|()| elpis_node_api::atomic_file::sync_folder_of(path));
     match written {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok((read(path)?, false)),
         other => other.map(|()| (text, true)),

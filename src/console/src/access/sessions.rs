@@ -3,7 +3,7 @@
 
 use super::sign_in::{Origin, origin};
 use crate::app::App;
-use crate::refusal::Refused;
+use crate::error::Refused;
 use aws_lc_rs::{constant_time, digest, hmac, rand};
 use elpis_monitor::Role;
 use std::collections::HashMap;

@@ -3,9 +3,9 @@
 use super::sessions::{self, LIFETIME_S, Person, Token, same};
 use super::{Who, password};
 use crate::app::App;
-use crate::asked::Query;
+use crate::error::Refused;
 use crate::pages::{self, Oops};
-use crate::refusal::Refused;
+use crate::query::Query;
 use crate::serve::Peer;
 
 use argon2::password_hash::phc::PasswordHash;

@@ -3,8 +3,8 @@
 use super::{Answer, json_text, touched};
 use crate::access::Caller;
 use crate::app::App;
-use crate::asked::Query;
-use crate::refusal::Refused;
+use crate::error::Refused;
+use crate::query::Query;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;

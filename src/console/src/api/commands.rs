@@ -3,7 +3,7 @@
 use super::{Answer, json_text};
 use crate::access::Caller;
 use crate::app::App;
-use crate::refusal::Refused;
+use crate::error::Refused;
 use axum::extract::State;
 use axum::http::StatusCode;
 use elpis_command_runner::Installed;

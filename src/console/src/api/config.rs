@@ -4,9 +4,9 @@
 use super::{Answer, BODY, json_text, objects, read, touched, wanted};
 use crate::access::Caller;
 use crate::app::App;
-use crate::asked::Query;
+use crate::error::Refused;
 use crate::parse_check;
-use crate::refusal::Refused;
+use crate::query::Query;
 use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;

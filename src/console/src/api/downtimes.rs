@@ -4,7 +4,7 @@ use super::{Answer, json_text, read};
 use crate::access::Caller;
 use crate::api::time_input::{ClusterClock, TimeInput};
 use crate::app::App;
-use crate::refusal::Refused;
+use crate::error::Refused;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;

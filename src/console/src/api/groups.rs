@@ -3,7 +3,7 @@
 use super::{Answer, json_text, read, touched, wanted};
 use crate::access::Caller;
 use crate::app::App;
-use crate::refusal::Refused;
+use crate::error::Refused;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;

@@ -3,7 +3,7 @@
 use super::{Answer, json_text};
 use crate::access::Caller;
 use crate::app::App;
-use crate::refusal::Refused;
+use crate::error::Refused;
 use axum::extract::State;
 use elpis_store::{DatabaseFacts, KeepDays, SampleSizes};
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ impl Storage {
         let now = app.now();
         // If the node daemon does not respond, still show everything but the disks.
         let nodes = app.node.get().await.as_ref().map(|status| status.nodes.clone()).unwrap_or_default();
-        let disk = |node: crate::status::Node| {
+        let disk = |node: crate::node_status::Node| {
             let free_bytes = node.disk?.free_bytes;
             Some(Disk { node: node.name, free_bytes, days_left: samples.days_left(now, free_bytes, days) })
         };

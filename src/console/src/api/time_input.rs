@@ -3,8 +3,8 @@
 use super::{Answer, json_text};
 use crate::access::Caller;
 use crate::app::App;
-use crate::asked::Query;
-use crate::refusal::Refused;
+use crate::error::Refused;
+use crate::query::Query;
 use axum::extract::State;
 use elpis_monitor::time::{
     Direction, Unit, format_time, format_time_range, parse_duration_in, parse_time, parse_time_of_day,

@@ -5,7 +5,7 @@ use super::list::{self, Head, Pager};
 use super::{Oops, encoded, mark, when};
 use crate::api;
 use crate::app::App;
-use crate::asked::Query;
+use crate::query::Query;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::{AgentId, AgentInfo, AgentOwn, GroupId, Remark, Shown, safe_mode};
@@ -164,7 +164,7 @@ fn list_body(
                     @if let Some(group) = group { input type="hidden" name="group" value=(group.id); }
                     input type="search" name="q" value=(ask.search()) placeholder="Name or address" aria-label="Name or address" maxlength="200";
                     select name="state" aria-label="State" { option value="" { "Any state" } @for state in STATES {
-                        option value=(state.word()) selected[ask.state() == Some(state)] { (super::words::state_word(state.word())) }
+                        option value=(state.word()) selected[ask.state() == Some(state)] { (super::format::state_word(state.word())) }
                     } }
                     button.button { "Filter" }
                 }
@@ -263,7 +263,7 @@ pub(super) fn top(view: &View, row: &AgentRow, tab: &str) -> Markup {
     html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } @if !row.group.is_empty() { " / " a href={"/agents?group=" (row.agent.group)} { (row.group) } } }
         div.head {
-            h1 { (row.agent.alias) } (super::words::loud(row.shown.word(), super::words::state_word(row.shown.word())))
+            h1 { (row.agent.alias) } (super::format::loud(row.shown.word(), super::format::state_word(row.shown.word())))
             @if row.agent.disabled { span.sub { "disabled" } }
             @if view.may_change() { div.tools.end { a.button href={"/checks/add?agent=id:" (row.agent.id)} { "Add a check" } } }
         }
@@ -288,7 +288,7 @@ fn remarks(list: &[Remark]) -> Markup {
 
 /// Formats an agent's clock skew, such as `5 min behind`.
 fn clock(behind_s: i64) -> String {
-    let far = super::words::ago(behind_s.abs() + 1, 1);
+    let far = super::format::ago(behind_s.abs() + 1, 1);
     format!("{far} {}", if behind_s > 0 { "behind" } else { "ahead" })
 }
 

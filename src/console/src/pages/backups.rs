@@ -1,17 +1,17 @@
 //! The Backups page: the last and the next backup, the backup destination, and how to restore.
 
 use super::layout::{Live, View};
-use super::{Oops, done, form, mark_as, short, time_as, when};
+use super::{Oops, flash, form, mark_as, short, time_as, when};
 use crate::access::Filled;
 use crate::access::sign_in::Nothing;
-use crate::api::general::order;
 use crate::api::jobs::all;
+use crate::api::settings::order;
 use crate::app::App;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::Wanted;
+use elpis_monitor::format::size;
 use elpis_monitor::setting::Setting;
-use elpis_monitor::words::size;
 use elpis_node_api::{BackupOrder, BackupSeen, BackupState, LinkError, Method};
 use elpis_store::{Backups, Change, GENERAL, General, JobRow, JobState, RunJob, Writer};
 use maud::{Markup, html};
@@ -214,7 +214,7 @@ pub(crate) async fn submit(
     let (wanted, stands) = form::changed(&typed);
     let change = Change { wanted: wanted.clone(), stands, ..Change::default() };
     Ok(match order(&view.caller, &app, change).await {
-        Ok(done) => done::settled(PAGE, &done),
+        Ok(done) => flash::settled(PAGE, &done),
         Err(refused) => {
             (refused.status, sheet(&view, &app, &wanted, &refused.text, None).await?).into_response()
         }
@@ -227,7 +227,7 @@ pub(crate) async fn now(
     _: Filled<Nothing>,
 ) -> Result<Response, Oops> {
     view.caller.order(&app, &RunJob(JOB.to_owned())).await?;
-    Ok(done::with(PAGE, "job"))
+    Ok(flash::with(PAGE, "job"))
 }
 
 /// Tests the backup destination. The node daemon runs the test, because it has the key and access to the

@@ -3,11 +3,11 @@
 
 mod database;
 
-use super::accept;
+use super::join;
 use super::layout::{Live, View, can_lose};
 use super::{mark_as, time_as, when};
 use crate::app::App;
-use crate::status::{Event, Failover, Node, Profile, Status};
+use crate::node_status::{Event, Failover, Node, Profile, Status};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_node_api::LinkError;
@@ -57,7 +57,7 @@ pub(crate) fn body(status: Result<&Status, &LinkError>, now_ms: i64, may_change:
         div.stack {
             @if !status.waiting.is_empty() || status.accept.is_some() {
                 section.panel { header { h2 { "Machines waiting to join" } span.muted { "as announced by the machines on this network" } }
-                    (accept::waiting(status)) }
+                    (join::waiting(status)) }
             }
             section.panel { header { h2 { "Nodes" } span.muted { "viewed from " (asked(status)) } } (nodes(status)) }
             section.panel {
@@ -293,7 +293,7 @@ fn events(list: &[Event], now: i64) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::Majority;
+    use crate::node_status::Majority;
 
     #[test]
     fn a_node_says_what_it_does_without() {

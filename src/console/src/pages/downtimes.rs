@@ -1,13 +1,13 @@
 //! The Downtimes page: lists, schedules and ends downtimes.
 
 use super::layout::{Live, View};
-use super::{Oops, done, mark_as, short};
+use super::{Oops, flash, mark_as, short};
 use crate::access::Filled;
 use crate::access::sign_in::Nothing;
 use crate::api::downtimes::{Plan, group_of, plan};
 use crate::api::time_input::TimeInput;
 use crate::app::App;
-use crate::asked::Query;
+use crate::query::Query;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::Wanted;
@@ -132,7 +132,7 @@ pub(crate) async fn submit(
     };
     Ok(match plan(&view.caller, &app, wanted).await {
         Ok(added) => {
-            done::with_text(&view, "/downtimes", &format!("Downtime scheduled {}.", added.summary()))
+            flash::with_text(&view, "/downtimes", &format!("Downtime scheduled {}.", added.summary()))
         }
         Err(refused) => (refused.status, sheet(&view, &app, &typed, &refused.text).await?).into_response(),
     })
@@ -145,5 +145,5 @@ pub(crate) async fn end(
     _: Filled<Nothing>,
 ) -> Result<Response, Oops> {
     view.caller.remove(&app, &EndDowntime(id)).await?;
-    Ok(done::with("/downtimes", "ended"))
+    Ok(flash::with("/downtimes", "ended"))
 }

@@ -1,12 +1,12 @@
 //! The Events page: the event log, newest first.
 
 use super::layout::{Live, View};
-use super::{Oops, done, encoded, mark_as, time_as, when};
+use super::{Oops, encoded, flash, mark_as, time_as, when};
 use crate::access::sign_in::{Filled, inside};
 use crate::api;
 use crate::app::App;
-use crate::asked::Query;
-use crate::refusal::Refused;
+use crate::error::Refused;
+use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_store::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventRow, EventState, MarkEvents};
@@ -152,7 +152,7 @@ pub(crate) async fn mark(
     let state = Some(EventState::typed(value("state")).map_err(Refused::bad)?);
     let (user, note) = (view.caller.name().to_owned(), value("note").to_owned());
     view.caller.order(&app, &MarkEvents { ids, state, user, note }).await?;
-    Ok(done::with(inside(Some(value("back"))), "saved"))
+    Ok(flash::with(inside(Some(value("back"))), "saved"))
 }
 
 /// Renders a compact event list for a side panel.

@@ -1,7 +1,7 @@
 //! The Jobs page: the cluster-wide jobs, each with its last result, its next run and a button to run it now.
 
 use super::layout::{Live, View};
-use super::{Oops, done, mark_as, short, time_as, when};
+use super::{Oops, flash, mark_as, short, time_as, when};
 use crate::access::Filled;
 use crate::access::sign_in::Nothing;
 use crate::api::jobs::all;
@@ -78,7 +78,7 @@ pub(crate) async fn run(
     _: Filled<Nothing>,
 ) -> Result<Response, Oops> {
     view.caller.order(&app, &RunJob(name)).await?;
-    Ok(done::with("/cluster/jobs", "job"))
+    Ok(flash::with("/cluster/jobs", "job"))
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! The layout shared by all pages, the sign-in page, error pages and the theme switch.
 
-use super::done;
+use super::flash;
 use crate::access::sign_in::{cookie, inside, redirect};
 use crate::access::{Caller, Person};
 use crate::app::App;
 use crate::assets;
-use crate::refusal::Refused;
-use crate::status::Status;
+use crate::error::Refused;
+use crate::node_status::Status;
 use axum::extract::{Form, FromRequestParts};
 use axum::http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE};
 use axum::http::request::Parts;
@@ -42,7 +42,7 @@ pub(crate) struct View {
     part: bool,
     way: String,
     /// The confirmation of the action that redirected to this page.
-    done: Option<done::Done>,
+    done: Option<flash::Done>,
 }
 
 impl FromRequestParts<Arc<App>> for View {
@@ -61,7 +61,7 @@ impl FromRequestParts<Arc<App>> for View {
             now: app.now(),
             part: parts.headers.contains_key("x-live"),
             way: parts.uri.path_and_query().map_or_else(|| "/".to_owned(), |way| way.as_str().to_owned()),
-            done: done::Done::in_query(parts.uri.query().unwrap_or_default()),
+            done: flash::Done::in_query(parts.uri.query().unwrap_or_default()),
         })
     }
 }

@@ -2,15 +2,15 @@
 //! preview.
 
 use super::layout::{Live, View};
-use super::past::{Asked, Plot};
-use super::{Oops, done, encoded, time_as, when};
+use super::module_graph::{Asked, Plot};
+use super::{Oops, encoded, flash, time_as, when};
 use crate::access::Filled;
 use crate::access::sign_in::Nothing;
 use crate::api;
 use crate::api::time_input::ClusterClock;
 use crate::app::App;
-use crate::asked::Query;
-use crate::refusal::Refused;
+use crate::error::Refused;
+use crate::query::Query;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::setting::MODULE;
@@ -132,7 +132,7 @@ fn body(view: &View, facts: &Facts<'_>) -> Markup {
         (top(view, row, "module"))
         @if !row.state.last_error.is_empty() { p.note { strong { "Last error: " } (row.state.last_error) } }
         @for remark in &facts.remarks { p.note { strong { "Report error: " } (remark.text) } }
-        p.lead { (super::words::in_a_sentence(module, &row.state)) }
+        p.lead { (super::format::in_a_sentence(module, &row.state)) }
         @if let Some(Compound { name, when, .. }) = &facts.compound {
             p.note { strong { "Compound alert, critical while " } a href={"/settings/compound?name=" (encoded(name))} { (when) } }
         }
@@ -152,9 +152,9 @@ fn body(view: &View, facts: &Facts<'_>) -> Markup {
                 @if view.may_change() { (limits(view, facts)) }
             }
             div.stack {
-                section.panel { header { h2 { "Why " (super::words::state_word(row.state.status.word())) "?" } } (why(view, row)) }
+                section.panel { header { h2 { "Why " (super::format::state_word(row.state.status.word())) "?" } } (why(view, row)) }
                 (super::module_alerts::panel(view, module.id, &facts.alerts))
-                section.panel { header { h2 { "Notifications" } a.end href="/messages" { "View all" } } (super::messages::brief(&facts.told)) }
+                section.panel { header { h2 { "Notifications" } a.end href="/messages" { "View all" } } (super::notifications::brief(&facts.told)) }
                 section.panel { header { h2 { "Details" } } div.pad { (about(row, facts.parent.as_ref())) } }
                 section.panel { header { h2 { "Recent events" } } (super::events::brief(view.now, facts.events)) }
             }
@@ -170,7 +170,7 @@ pub(super) fn top(view: &View, row: &ModuleRow, tab: &str) -> Markup {
         nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } " / " a href={"/agents/id:" (module.agent)} { (row.agent_alias) } }
         div.head {
             h1 { (super::short(&module.name, 200)) }
-            (super::words::loud(row.state.status.word(), super::words::state_word(row.state.status.word())))
+            (super::format::loud(row.state.status.word(), super::format::state_word(row.state.status.word())))
             @if row.state.last_status_change > 0 { span.sub { "for " (when(view.now, row.state.last_status_change)) } }
             @if row.fired { (super::mark("alert_fired")) }
             @if module.disabled { span.sub { "disabled" } }
@@ -292,5 +292,5 @@ pub(crate) async fn run(
 ) -> Result<Response, Oops> {
     let id = module_id(&id)?;
     view.caller.order(&app, &RunCheck(id)).await?;
-    Ok(done::with(&format!("/modules/{id}"), "run"))
+    Ok(flash::with(&format!("/modules/{id}"), "run"))
 }

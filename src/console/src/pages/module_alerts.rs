@@ -2,7 +2,7 @@
 
 use super::layout::View;
 use super::module::module_id;
-use super::{Oops, done, encoded, mark, short, when};
+use super::{Oops, encoded, flash, mark, short, when};
 use crate::access::Filled;
 use crate::app::App;
 use axum::extract::{Path, State};
@@ -72,7 +72,7 @@ pub(crate) async fn set_mode(
 ) -> Result<Response, Oops> {
     let (module, mode) = (module_id(&id)?, AlertMode::parse(&form.mode)?);
     view.caller.order(&app, &SetAlertMode { module, rule: form.rule, mode }).await?;
-    Ok(done::with(&format!("/modules/{module}"), "saved"))
+    Ok(flash::with(&format!("/modules/{module}"), "saved"))
 }
 
 pub(crate) async fn force(
@@ -83,7 +83,7 @@ pub(crate) async fn force(
 ) -> Result<Response, Oops> {
     let command = ForceAlert { module: module_id(&id)?, rule: form.rule, now_ms: app.now_ms() };
     view.caller.order(&app, &command).await?;
-    Ok(done::with_text(
+    Ok(flash::with_text(
         &view,
         "/messages",
         "The rule has fired. The status of its notifications appears here in a moment.",

@@ -4,7 +4,7 @@ use super::layout::{Live, View};
 use super::list::{self, Head, Pager};
 use super::{Oops, encoded, mark, when};
 use crate::app::App;
-use crate::asked::Query;
+use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::Status;
@@ -83,7 +83,7 @@ pub(crate) async fn list(
                 input type="search" name="name" value=(Ask::text(ask.name.as_ref())) placeholder="Module, e.g. disk*" aria-label="Module" maxlength="200";
                 input type="search" name="agent" value=(Ask::text(ask.agent.as_ref())) placeholder="Agent" aria-label="Agent" maxlength="200";
                 select name="state" aria-label="State" { option value="" { "Any state" } @for status in STATES {
-                    option value=(status.word()) selected[ask.state() == Some(status)] { (super::words::state_word(status.word())) }
+                    option value=(status.word()) selected[ask.state() == Some(status)] { (super::format::state_word(status.word())) }
                 } }
                 select name="kind" aria-label="Type" { option value="" { "All types" } option value="checks" selected[like.kind.is_some()] { "Network checks" } }
                 button.button { "Filter" }

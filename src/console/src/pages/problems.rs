@@ -2,14 +2,14 @@
 
 use super::layout::{Live, View};
 use super::list::Pager;
-use super::{Oops, done, encoded, mark, mark_as, restore, short, standing, time_as, when};
+use super::{Oops, encoded, flash, mark, mark_as, overview, restore, short, time_as, when};
 use crate::access::Filled;
 use crate::access::sign_in::inside;
 use crate::api::problems::snooze_end;
 use crate::api::time_input::{ClusterClock, TimeInput};
 use crate::app::App;
-use crate::asked::Query;
-use crate::refusal::Refused;
+use crate::error::Refused;
+use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_monitor::ModuleId;
@@ -95,7 +95,7 @@ fn body(view: &View, facts: &Facts) -> Markup {
         @if !facts.tells && view.may_change() && facts.monitors_anything { (where_to(view)) }
         div.stack {
             section.panel aria-label="Problems" { (table(view, facts)) }
-            (standing::show(view, overview))
+            (overview::show(view, overview))
         }
     }
 }
@@ -312,10 +312,12 @@ pub(crate) async fn acknowledge(
     view.caller.order(&app, &Acknowledge { modules, user, note, until }).await?;
     let back = inside(Some(value(&form, "back")));
     Ok(match until {
-        0 => done::with(back, "acknowledged"),
-        until => {
-            done::with_text(&view, back, &format!("Snoozed: no notifications until {}.", clock.format(until)))
-        }
+        0 => flash::with(back, "acknowledged"),
+        until => flash::with_text(
+            &view,
+            back,
+            &format!("Snoozed: no notifications until {}.", clock.format(until)),
+        ),
     })
 }
 
@@ -326,7 +328,7 @@ pub(crate) async fn release(
 ) -> Result<Response, Oops> {
     let modules = view.caller.store(&app)?.modules_of_problems(&chosen(&form)?, view.now).await?;
     view.caller.order(&app, &HandBack(modules)).await?;
-    Ok(done::with(inside(Some(value(&form, "back"))), "released"))
+    Ok(flash::with(inside(Some(value(&form, "back"))), "released"))
 }
 
 #[cfg(test)]

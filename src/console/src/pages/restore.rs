@@ -1,7 +1,7 @@
 //! The banner that shows what a restore has paused, with the buttons that resume it.
 
 use super::layout::View;
-use super::{Oops, done};
+use super::{Oops, flash};
 use crate::access::Filled;
 use crate::api::restore::ResumeRequest;
 use crate::app::App;
@@ -44,5 +44,5 @@ pub(crate) async fn resume(
     State(app): State<Arc<App>>,
     Filled(request): Filled<ResumeRequest>,
 ) -> Result<Response, Oops> {
-    Ok(done::settled("/", &view.caller.order(&app, &ResumeAfterRestore(request.notifications)).await?))
+    Ok(flash::settled("/", &view.caller.order(&app, &ResumeAfterRestore(request.notifications)).await?))
 }

@@ -4,7 +4,7 @@ use super::layout::{Live, View};
 use super::{Oops, encoded, mark, settings};
 use crate::access::sign_in::redirect;
 use crate::app::App;
-use crate::asked::Query;
+use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_store::{AgentFilter, AgentOrder, Like};

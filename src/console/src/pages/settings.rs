@@ -10,7 +10,7 @@ pub(crate) mod users;
 use super::Oops;
 use super::layout::{Live, View};
 use crate::app::App;
-use crate::asked::Query;
+use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
 use maud::{Markup, html};

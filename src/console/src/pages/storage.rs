@@ -7,7 +7,7 @@ use crate::api::storage::{Disk, Storage};
 use crate::app::App;
 use axum::extract::State;
 use axum::response::Response;
-use elpis_monitor::words::size;
+use elpis_monitor::format::size;
 use elpis_store::{JobRow, JobState, TableSize};
 use maud::{Markup, html};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 
 use super::layout::{Live, View};
 use super::{mark_as, time_as};
-use crate::status::{Status, Update};
+use crate::node_status::{Status, Update};
 use crate::update::Plan;
 use axum::response::Response;
 use maud::{Markup, html};

@@ -1,7 +1,7 @@
 //! Tests for alert channels, rules and notifications. Only administrators may configure them, and the link in
 //! a notification lets its recipient acknowledge the problem once.
 
-use crate::support::fill;
+use crate::support::fixtures;
 use crate::support::node::{World, ask};
 use crate::support::web::Web;
 use serde_json::{Value, json};
@@ -26,8 +26,8 @@ async fn reader(world: &World) -> Web {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_see_no_more_of_a_web_address_than_its_host() {
     let world = World::start().await;
-    fill::fill(&world, 12).await;
-    fill::alerts(&world).await;
+    fixtures::fill(&world, 12).await;
+    fixtures::alerts(&world).await;
     let (mut admin, mut reader) = (Web::signed_in(&world).await, reader(&world).await);
     let heartbeat = json!({ "heartbeat": "https://alive.example/key-1" }).to_string();
     assert_eq!(ask(&world.api(), "PATCH", "/api/v1/alerts/delivery", &heartbeat).await.0, 200);
@@ -53,8 +53,8 @@ async fn readers_see_no_more_of_a_web_address_than_its_host() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_got_a_message_says_mine_by_its_link_once() {
     let world = World::start().await;
-    fill::fill(&world, 12).await;
-    fill::alerts(&world).await;
+    fixtures::fill(&world, 12).await;
+    fixtures::alerts(&world).await;
     world.db.execute("DELETE FROM tproblem").await.unwrap();
     let tokens = world.db.rows("SELECT token FROM tmessage ORDER BY id").await.unwrap();
     let (link, other) = (format!("/p/{}", tokens[0]), format!("/p/{}", tokens[1]));
@@ -117,8 +117,8 @@ async fn ways_and_rules_are_made_and_deleted_on_their_pages() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_decides_on_messages_that_failed_or_are_held() {
     let world = World::start().await;
-    fill::fill(&world, 12).await;
-    fill::alerts(&world).await;
+    fixtures::fill(&world, 12).await;
+    fixtures::alerts(&world).await;
     // Two notifications that were sent as a group, and one that was sent separately.
     world.db.execute("UPDATE tmessage SET state='held', letter=1, repeated=1 WHERE id<3").await.unwrap();
     let states = async || world.db.rows("SELECT id, state, tries FROM tmessage ORDER BY id").await.unwrap();
@@ -185,7 +185,7 @@ async fn it_says_whose_turn_it_is() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compound_alert_is_made_by_program_and_stands_on_its_pages() {
     let world = World::start().await;
-    fill::fill(&world, 2).await;
+    fixtures::fill(&world, 2).await;
     let call = async |method: &str, name: &str, body: &str| {
         ask(&world.api(), method, &format!("/api/v1/alerts/compounds{name}"), body).await
     };
@@ -206,8 +206,8 @@ async fn a_compound_alert_is_made_by_program_and_stands_on_its_pages() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_modules_rule_is_put_on_standby_and_forced_by_administrators_only() {
     let world = World::start().await;
-    fill::fill(&world, 12).await;
-    fill::alerts(&world).await;
+    fixtures::fill(&world, 12).await;
+    fixtures::alerts(&world).await;
     let (mut admin, mut viewer) = (Web::signed_in(&world).await, reader(&world).await);
     let mode = async |web: &mut Web| json(web, "/api/v1/modules/20/alerts").await[0]["mode"].clone();
     assert_eq!(json(&mut viewer, "/api/v1/modules/20/alerts").await[0]["rule"], "Critical");
@@ -235,7 +235,7 @@ async fn a_modules_rule_is_put_on_standby_and_forced_by_administrators_only() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_problem_list_is_paged_and_states_its_total() {
     let world = World::start().await;
-    fill::fill(&world, 70).await;
+    fixtures::fill(&world, 70).await;
     let mut web = Web::signed_in(&world).await;
     let all = json(&mut web, "/api/v1/problems").await;
     let total = all.as_array().unwrap().len();
@@ -252,8 +252,8 @@ async fn the_problem_list_is_paged_and_states_its_total() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_condition_that_an_older_node_cannot_read_waits_for_the_update() {
     let world = World::start().await;
-    fill::fill(&world, 12).await;
-    fill::alerts(&world).await;
+    fixtures::fill(&world, 12).await;
+    fixtures::alerts(&world).await;
     let save = async |when: &str| {
         let body = json!({ "when": when }).to_string();
         ask(&world.api(), "PUT", "/api/v1/alerts/rules/Critical", &body).await
@@ -272,8 +272,8 @@ async fn a_condition_that_an_older_node_cannot_read_waits_for_the_update() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_form_for_a_new_rule_does_not_overwrite_one() {
     let world = World::start().await;
-    fill::fill(&world, 12).await;
-    fill::alerts(&world).await;
+    fixtures::fill(&world, 12).await;
+    fixtures::alerts(&world).await;
     let mut web = Web::signed_in(&world).await;
     assert!(web.get("/settings/rule").await.text.contains(r#"name="create""#));
     let csrf = json(&mut web, "/api/v1/session").await["csrf"].as_str().unwrap().to_owned();

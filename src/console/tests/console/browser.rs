@@ -2,7 +2,7 @@
 //! `target/artefacts`.
 
 use crate::support::driver;
-use crate::support::fill;
+use crate::support::fixtures;
 use crate::support::node;
 use driver::Driver;
 use node::World;
@@ -57,7 +57,7 @@ async fn a_person_chooses_a_password_before_anything_else() {
 async fn a_person_signs_in_and_watches_a_node_go() {
     let Some(driver) = browser("console").await else { return };
     let world = World::start().await;
-    fill::fill(&world, 60).await;
+    fixtures::fill(&world, 60).await;
     let password = world.password().await;
     let base = format!("https://{}", world.listen);
     driver.go(&format!("{base}/cluster")).await;

@@ -1,6 +1,6 @@
 //! Expensive or out-of-range requests get a prompt response and leave the console responsive.
 
-use crate::support::fill::fill;
+use crate::support::fixtures::fill;
 use crate::support::node::{World, ask};
 use crate::support::web::Web;
 use elpis_console::operations::{OPERATIONS, Place};

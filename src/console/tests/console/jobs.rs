@@ -1,6 +1,6 @@
 //! Tests for cluster-wide jobs, storage usage and backups, via the API and pages.
 
-use crate::support::fill;
+use crate::support::fixtures;
 use crate::support::node::{World, ask};
 use crate::support::web::Web;
 use elpis_store::Writer;
@@ -67,7 +67,7 @@ async fn a_job_is_listed_and_told_to_run() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_says_what_the_database_takes() {
     let world = World::start().await;
-    fill::fill(&world, 12).await;
+    fixtures::fill(&world, 12).await;
     let mut web = Web::signed_in(&world).await;
     let page = web.get("/cluster/storage").await.text;
     for part in ["tagent_data", "Goes next", "How long data is kept"] {
@@ -86,7 +86,7 @@ async fn backups_are_shown_set_up_tried_out_and_asked_for() {
     let csrf = format!("csrf={}", session["csrf"].as_str().unwrap());
     let page = web.get("/cluster/backups").await.text;
     assert!(page.contains("None are made yet") && !page.contains("Back up now"), "{page}");
-    fill::fill(&world, 12).await;
+    fixtures::fill(&world, 12).await;
     let page = web.get("/cluster/backups").await.text;
     for part in [
         "20251231-230000",

@@ -1,6 +1,6 @@
 //! Tests for pages and sign-in over TLS, with a real database and a mock node daemon.
 
-use crate::support::fill;
+use crate::support::fixtures;
 use crate::support::node;
 use crate::support::web;
 use node::World;
@@ -231,7 +231,7 @@ async fn every_page_says_how_it_stands() {
     let empty = web.get("/").await;
     assert!(empty.text.contains("Nothing is monitored yet") && empty.text.contains("href=\"/checks/add\""));
     assert!(web.get("/agents").await.text.contains("No agents yet"));
-    fill::fill(&world, 50).await;
+    fixtures::fill(&world, 50).await;
     for (path, parts) in [
         ("/", &["warning", "can lose 1 node", "CPU load", "Servers", "Survival"][..]),
         (
@@ -288,7 +288,7 @@ async fn every_page_says_how_it_stands() {
 async fn pages_are_quick_with_a_hundred_thousand_modules() {
     let world = World::start().await;
     let mut web = Web::signed_in(&world).await;
-    fill::fill(&world, 5_000).await;
+    fixtures::fill(&world, 5_000).await;
     for path in [
         "/",
         "/agents",

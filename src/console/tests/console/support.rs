@@ -1,7 +1,7 @@
 //! Test support: a mock node, a browser driver and an HTTP client.
 
 pub(crate) mod driver;
-pub(crate) mod fill;
+pub(crate) mod fixtures;
 pub(crate) mod free_port;
 pub(crate) mod node;
 pub(crate) mod trust;

@@ -1,12 +1,12 @@
 //! Measures how fast a data server drains a full spool, with all values changing and with 10 % changing,
 //! compared with raw SQL.
 
-use crate::bare;
 use crate::fake::{NodeAgent, number};
-use crate::files::{AGENTS, MODULES, Spooled};
 use crate::process::Process;
 use crate::progress::reached;
+use crate::raw_sql;
 use crate::report::Report;
+use crate::reports::{AGENTS, MODULES, Spooled};
 use anyhow::{Result, anyhow, ensure};
 use elpis_monitor::Wanted;
 use elpis_store::testdb::TestDb;
@@ -45,7 +45,7 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     bench.drain(1, MODULES / 10, "warm-up").await?;
     let tenth = bench.drain(files * 2, MODULES / 10, "10 % changing").await?;
     report.rates.extend([("values/s, all changing", all), ("values/s, 10 % changing", tenth)]);
-    let bare = bare::best(&bench.db).await?;
+    let bare = raw_sql::best(&bench.db).await?;
     forget_samples(&bench.db).await?;
     report.row(
         "data server, one node, 1,000 agents with 20 modules each, all values changing",

@@ -6,31 +6,31 @@
 //! the same cores.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // developer tool
 
-mod answering;
-mod bare;
 mod compare;
-mod copies;
-mod cost;
 mod data;
+mod database;
+mod end_to_end;
 #[allow(dead_code)] // the remaining items are used by the tests
-#[path = "../../tests/data_server/fake.rs"]
+#[path = "../../tests/data_server/fake_node.rs"]
 mod fake;
-mod files;
+mod housekeeping;
 mod load;
 mod memory;
 mod network;
+mod null_server;
 mod pages;
-mod past;
 mod process;
 mod progress;
+mod raw_sql;
+mod replication;
 #[allow(dead_code)] // the remaining items are used by `make proof`
 #[path = "../../../../tests/examples/proof/report.rs"]
 mod report;
-mod rival;
-#[path = "../../tests/data_server/snmp.rs"]
+mod reports;
+#[path = "../../tests/data_server/snmp_agent.rs"]
 mod snmp;
 mod tentacle;
-mod whole;
+mod versus_zabbix;
 mod zabbix;
 
 use anyhow::{Context, Result, ensure};
@@ -116,7 +116,7 @@ fn main() -> Result<ExitCode> {
     let options = Options::parse();
     let runtime = tokio::runtime::Runtime::new()?;
     if let Some(address) = options.answer {
-        runtime.block_on(answering::serve(address, options.certificates.as_deref()))?;
+        runtime.block_on(null_server::serve(address, options.certificates.as_deref()))?;
         return Ok(ExitCode::SUCCESS);
     }
     let program = found(&options.program)?;
@@ -129,7 +129,7 @@ fn main() -> Result<ExitCode> {
     if against == Path::new("zabbix") {
         zabbix::is_installed()?;
         let mut report = Report::default();
-        runtime.block_on(rival::run(&options, &program, &mut report))?;
+        runtime.block_on(versus_zabbix::run(&options, &program, &mut report))?;
         return report.close(begin.elapsed(), options.json.as_deref());
     }
     ensure!(
@@ -170,16 +170,16 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
         tentacle::tls(program, options.seconds, report).await?;
     }
     if wanted(Part::Copies) {
-        copies::run(program, options.seconds, report).await?;
+        replication::run(program, options.seconds, report).await?;
     }
     if wanted(Part::Whole) {
-        whole::run(program, options.seconds, report).await?;
+        end_to_end::run(program, options.seconds, report).await?;
     }
     if wanted(Part::Alerts) {
         data::alerts(program, options.files / 2, report).await?;
     }
     if wanted(Part::Past) {
-        past::run(program, options.files / 2, report).await?;
+        housekeeping::run(program, options.files / 2, report).await?;
     }
     if wanted(Part::Network) {
         network::run(program, options.seconds, report).await?;
@@ -194,7 +194,7 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
         pages::run(program, options.seconds, report).await?;
     }
     if wanted(Part::Database) {
-        cost::run(program, options.files / 2, report).await?;
+        database::run(program, options.files / 2, report).await?;
     }
     Ok(())
 }

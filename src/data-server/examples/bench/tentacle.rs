@@ -3,12 +3,12 @@
 #[path = "../../../console/tests/console/support/free_port.rs"]
 mod free_port;
 
-use crate::answering;
 use crate::fake::{ME, NodeAgent};
-use crate::files::AGENTS;
 use crate::load::{Load, SENDERS, Way, connector};
+use crate::null_server;
 use crate::process::Process;
 use crate::report::{Report, percentile};
+use crate::reports::AGENTS;
 use anyhow::{Context, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use elpis_store::testdb::TestDb;
@@ -138,7 +138,7 @@ async fn accepted(program: &Path, seconds: u64, way: Way) -> Result<[f64; 3]> {
     let more: &[&OsStr] = if is_tls { &["--tls".as_ref()] } else { &[] };
     let server = Server::start(program, &db, more).await?;
     let bare = free_address();
-    let _bare = answering::start(bare, is_tls.then_some(server.folder.path()))?;
+    let _bare = null_server::start(bare, is_tls.then_some(server.folder.path()))?;
     open(bare).await?;
     let load = |address| Load { address, way: way.clone(), report: plain_file };
     let (time, mut first) = (Duration::from_secs(seconds) / TURNS, 0);

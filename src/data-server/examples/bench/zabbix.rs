@@ -2,10 +2,10 @@
 //! used only as its manual describes.
 
 use crate::fake::number;
-use crate::files::{AGENTS, MODULES};
 use crate::load::Report;
 use crate::network::{Kind, OBJECT, TARGETS, address, spread};
 use crate::process::{Process, database_socket};
+use crate::reports::{AGENTS, MODULES};
 use crate::tentacle::free_address;
 use anyhow::{Result, anyhow, ensure};
 use elpis_store::testdb::TestDb;

@@ -10,10 +10,10 @@ mod tests;
 
 pub(crate) use aggregates::{AggregateResult, AggregateWork};
 
-use crate::base::FirstAlerts;
-use crate::pack::Pack;
-use crate::roster::{Covered, HeldAgent, Roster};
-use crate::unknown::Findings;
+use crate::agent_cache::{Covered, HeldAgent, Roster};
+use crate::batch::Pack;
+use crate::context::FirstAlerts;
+use crate::unknown_detection::Findings;
 use aggregates::AggregateQueue;
 use elpis_monitor::alert::{Above, Alerting, Cause, Evaluator, Output, Subject};
 use elpis_monitor::{AgentId, Context, Module, ModuleId, Outcome, rejudge};

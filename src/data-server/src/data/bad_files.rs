@@ -1,9 +1,9 @@
 //! Saves a batch's rejected reports in the spool's `bad/` directory, and raises an event when files there are
 //! deleted or cannot be saved.
 
-use super::open::Finish;
+use super::open_batch::Finish;
 use super::reports::trouble;
-use crate::base::Base;
+use crate::context::Base;
 use elpis_monitor::Event;
 use elpis_tentacle::spool::{BadLosses, Spool};
 

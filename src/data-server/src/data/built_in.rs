@@ -1,8 +1,8 @@
 //! Reports of the built-in agent. They follow the same path as any other report, but only the cluster may
 //! send them.
 
-use super::parsed::Parsed;
-use crate::roster::HeldAgent;
+use super::incoming::Parsed;
+use crate::agent_cache::HeldAgent;
 use elpis_agentxml::{AgentReport, PackedReport, ReportItem, ReportModule};
 use elpis_monitor::self_monitoring::{
     AGENT_ALIAS, AGENT_INTERVAL_S, AGENT_NAME, Definition, Measurement, Observation, is_built_in,

@@ -1,10 +1,10 @@
 //! Handles messages from sources and adds their check results to the open batch.
 
-use super::attend::checks_of;
+use super::incoming::Parsed;
 use super::lane::Lane;
-use super::parsed::Parsed;
+use super::poison::{Suspicion, key_of_check};
 use super::sources::{Delivery, FromSource};
-use super::suspects::{Suspicion, key_of_check};
+use super::subscriptions::checks_of;
 use elpis_monitor::{Context, ModuleState, Outcome, Reading, process, process_error};
 use elpis_source_api::Checked;
 use elpis_store::{AgentSeen, ServerKind};

@@ -2,7 +2,7 @@
 //! are slow to evaluate, and reports that must stay behind either. Agents are served round-robin, and each
 //! agent's reports keep their order.
 
-use super::parsed::Parsed;
+use super::incoming::Parsed;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -3,22 +3,22 @@
 //! the disk.
 
 use super::alerts::Alerts;
-use super::ask::Answer;
-use super::attend::{Attendants, checks_of};
-use super::intake::Intake;
-use super::known::Known;
-use super::lacking::Lacking;
-use super::open::{BATCH, Finish, Open};
+use super::auto_create::Lacking;
+use super::dedup::Known;
+use super::intake_sync::Intake;
+use super::lookups::Answer;
+use super::open_batch::{BATCH, Finish, Open};
+use super::poison::{Suspects, key_of_check};
 use super::reports::Reports;
 use super::sources::{Delivery, FromSource, Receipt};
-use super::spooled::{Broken, Spooled};
-use super::suspects::{Suspects, key_of_check};
+use super::spool_reader::{Broken, Spooled};
+use super::subscriptions::{Attendants, checks_of};
 use super::writer::{self, Job, Wrote};
-use crate::base::{Base, FirstAlerts, Turn};
-use crate::reader::{Read, Reader};
-use crate::roster::Roster;
+use crate::agent_cache::Roster;
+use crate::context::{Base, FirstAlerts, Turn};
+use crate::loader::{Read, Reader};
 use crate::shards::Shards;
-use crate::unknown::Rounds;
+use crate::unknown_detection::Rounds;
 use elpis_monitor::{Agent, AgentId, Context, Module, Settings};
 use elpis_node_api::Map;
 use elpis_store::{LoadedAgent, Writer};

@@ -1,9 +1,9 @@
 //! Limits on the agents and modules that reports create (docs/monitoring.md, "Limits on new agents and modules").
 
-use super::facts::Facts;
-use super::intake::Intake;
-use super::lacking::Lack;
-use crate::base::Base;
+use super::auto_create::Lack;
+use super::convert::Facts;
+use super::intake_sync::Intake;
+use crate::context::Base;
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::{Agent, Settings};
 use elpis_store::{CommitError, LimitHit, LimitKind, Writer};

@@ -2,7 +2,7 @@
 //! transaction nor an iteration of the lane's loop grows with the report. The split depends only on the
 //! report, so after a failover the next node skips the same parts.
 
-use super::parsed::{Key, sha};
+use super::incoming::{Key, sha};
 use elpis_agentxml::{Clock, PackedReport};
 use jiff::tz::TimeZone;
 

@@ -1,18 +1,18 @@
 //! A lane's report queue, processed sequentially. The database lookups that a report needs run in background
 //! tasks.
 
-use super::agents::Resolved;
-use super::ask::Answer;
 use super::built_in;
+use super::convert::{Facts, INTERVAL_S, facts, interval_in};
 use super::crashes::{MAX_CRASHES, QUARANTINE_REASON};
 use super::deferred::Deferred;
-use super::facts::{Facts, INTERVAL_S, facts, interval_in};
+use super::incoming::{Bad, Parsed, Whence};
 use super::lane::{Lane, Stop};
-use super::late;
-use super::open::Finish;
-use super::parsed::{Bad, Parsed, Whence};
+use super::late_samples;
+use super::lookups::Answer;
+use super::open_batch::Finish;
+use super::poison::Suspicion;
 use super::rejections::RejectionEvents;
-use super::suspects::Suspicion;
+use super::resolve::Resolved;
 use elpis_monitor::alert::Cause;
 use elpis_monitor::self_monitoring::Measurement;
 use elpis_monitor::{
@@ -264,7 +264,7 @@ impl Lane {
     }
 
     /// Adds a report's keys to the open batch, so that later copies are detected as duplicates.
-    pub(super) fn is_in(&mut self, key: &super::parsed::Key, received: i64) {
+    pub(super) fn is_in(&mut self, key: &super::incoming::Key, received: i64) {
         self.known.begin(key, received);
         self.open.pack.report(key.own);
         if let Some(content) = key.content {
@@ -524,7 +524,7 @@ impl Lane {
             }
             let Some(held) = agent.modules.get_mut(at) else { continue };
             let why = if outcome.late {
-                late::join(&agent.agent, held, &reading, &ctx, pack)
+                late_samples::join(&agent.agent, held, &reading, &ctx, pack)
             } else {
                 outcome.refused.clone()
             };
@@ -550,7 +550,7 @@ impl Lane {
             if let Some((second, _)) = outcome.row.as_ref().filter(|(second, _)| *second <= newest) {
                 pack.may_stand(module.id, *second);
             }
-            late::follow(&agent.agent, held, &outcome, now);
+            late_samples::follow(&agent.agent, held, &outcome, now);
             self.alerts.settle(agent, (at, &module), outcome, (&ctx, now_ms), pack);
         }
         if refused > 0 {

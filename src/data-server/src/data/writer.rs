@@ -1,12 +1,12 @@
 //! Writes a lane's batches in a background task, one transaction at a time.
 
-use super::ask::asked;
 use super::bad_files::BadFiles;
 use super::crashes::Crashes;
 use super::lane::Ticket;
-use super::open::Finish;
-use crate::base::Base;
-use crate::pack::Sealed;
+use super::lookups::asked;
+use super::open_batch::Finish;
+use crate::batch::Sealed;
+use crate::context::Base;
 use crate::session::within;
 use elpis_store::{Batch, CommitError, Committed, StoreError};
 use elpis_tentacle::spool::Spool;

@@ -1,8 +1,8 @@
 //! Tests of the notifications that the data server queues, including acknowledgements, safe mode and compound
 //! alerts.
 
-use crate::data::Setting;
-use crate::fake::{number, until};
+use crate::fake_node::{number, until};
+use crate::ingest::Setting;
 use elpis_monitor::{ModuleId, Wanted};
 use elpis_store::{
     Acknowledge, AddDowntime, Change, DeleteAgent, DeleteRule, EndDowntime, HandBack, ProblemQuery,

@@ -1,8 +1,8 @@
 //! Tests of the limits on new agents and modules, of quarantine, and of the `bad/` directory.
 
-use crate::data::Setting;
 use crate::expensive_reports::report;
-use crate::fake::{NodeAgent, OTHER, number, until};
+use crate::fake_node::{NodeAgent, OTHER, number, until};
+use crate::ingest::Setting;
 use elpis_data_server::data::{self, DataConfig};
 use elpis_monitor::Shard;
 use elpis_store::LimitKind;

@@ -1,7 +1,7 @@
 //! Tests that operator changes take effect immediately, for both report-fed modules and checks.
 
-use crate::data::Setting;
-use crate::fake::{NodeAgent, number, until};
+use crate::fake_node::{NodeAgent, number, until};
+use crate::ingest::Setting;
 use crate::network::Servers;
 use elpis_monitor::{Check, Module, ModuleId, ModuleType, Wanted};
 use elpis_store::testdb::TestDb;

@@ -1,7 +1,7 @@
 //! Tests that reports that are expensive to evaluate delay neither the heartbeat nor other agents.
 
-use crate::data::Setting;
-use crate::fake::{number, until};
+use crate::fake_node::{number, until};
+use crate::ingest::Setting;
 use elpis_monitor::{Shard, Wanted};
 use elpis_store::{PutRule, PutWay, Writer};
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Tests of a TCP check from scheduling to run history, across handovers and fencing.
 
-use crate::fake::{ME, NodeAgent, OTHER, number, until};
+use crate::fake_node::{ME, NodeAgent, OTHER, number, until};
 use elpis_data_server::{Ended, data};
 use elpis_monitor::{Agent, Check, Module, ModuleId, ModuleType};
 use elpis_node_api::{LinkError, Owner};

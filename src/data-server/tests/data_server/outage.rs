@@ -1,8 +1,8 @@
 //! Tests that an agent that buffered its reports for six hours ends up with the same time series and states
 //! as one that was never disconnected.
 
-use crate::data::Setting;
-use crate::fake::number;
+use crate::fake_node::number;
+use crate::ingest::Setting;
 use std::collections::BTreeMap;
 
 const INTERVAL_S: i64 = 300;

@@ -1,8 +1,8 @@
 //! Tests that readings from any source are stored exactly once, even across interruptions.
 
-use crate::data::Setting;
-use crate::fake::number;
-use crate::numbers;
+use crate::fake_node::number;
+use crate::ingest::Setting;
+use crate::minimal_source;
 use elpis_source_api::{Judge, Way, socket_beside};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ async fn a_file_of_numbers_is_a_source_and_needs_no_database() {
     let lines: Vec<String> = (0..300).map(|n| format!("pot-{} depth-{} {n}", n % 30, n / 30)).collect();
     std::fs::write(&file, lines.join("\n")).unwrap();
 
-    numbers::run(judge(&setting), &file, now).await;
+    minimal_source::run(judge(&setting), &file, now).await;
 
     let db = &setting.db;
     assert_eq!(number(db, "SELECT COUNT(*) FROM tagent WHERE name LIKE 'pot-%'").await, 30);
@@ -50,7 +50,7 @@ async fn what_is_not_acknowledged_is_delivered_again_and_counts_once() {
             });
         }
     };
-    tokio::join!(numbers::run(source, &file, now), interrupts);
+    tokio::join!(minimal_source::run(source, &file, now), interrupts);
     assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM treport_done").await, 2_000);
     assert_eq!(number(&setting.db, "SELECT COUNT(*) FROM tagent").await, 40);
     stop.cancel();

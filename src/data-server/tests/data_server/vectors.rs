@@ -1,7 +1,7 @@
 //! Runs the test vectors for how reports affect agents and modules, using a real spool.
 
-use crate::data::Setting;
-use crate::fake::{NodeAgent, until};
+use crate::fake_node::{NodeAgent, until};
+use crate::ingest::Setting;
 use elpis_node_api::boottime_ms;
 use serde_json::{Value as Json, json};
 use std::collections::HashSet;

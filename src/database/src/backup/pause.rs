@@ -1,7 +1,7 @@
 //! Pauses the jobs that a restored database must not run until an operator resumes them, because the original
 //! cluster may still be running.
 
-use super::sums::one;
+use super::checksums::one;
 use crate::Error;
 use crate::sql::quoted;
 use sqlx::mysql::MySqlConnection;

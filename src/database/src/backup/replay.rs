@@ -3,10 +3,10 @@
 
 use super::age::{Open, Secret};
 use super::binlog::{Events, Kind, MAGIC};
+use super::catalog::Entry;
 use super::chain::{Gtid, Piece};
-use super::entry::Entry;
-use super::place::Source;
-use super::scratch::{Bad, Scratch};
+use super::destination::Source;
+use super::verify::{Bad, Scratch};
 use super::{PIECE, has_room, within};
 use crate::Error;
 use crate::sql::{REPLICA, text as column};

@@ -3,18 +3,18 @@
 //! anything else.
 
 use super::age::{Recipient, Secret};
-use super::away::Access;
-use super::entry::Entry;
+use super::catalog::Entry;
+use super::checksums::one;
 use super::pause::{Paused, pause};
+use super::remote::Access;
 use super::replay::Until;
-use super::scratch::{Bad, Scratch};
-use super::sums::one;
+use super::verify::{Bad, Scratch};
 use crate::Error;
-use crate::copy::{POSITION, position};
-use crate::folder::{Folder, user_name};
+use crate::datadir::{Folder, user_name};
+use crate::seed::{POSITION, position};
 use crate::server::Server;
 use crate::sql::{connect, quoted, sequence};
-use elpis_cluster::agent::database::Events;
+use elpis_cluster::daemon::database::Events;
 use elpis_cluster::recovery::{RESTORE, RESTORED};
 use elpis_tls::outbound::OutboundSettings;
 use sqlx::mysql::MySqlConnection;

@@ -3,10 +3,10 @@
 use super::STATE;
 use super::install::is_installed;
 use super::ssh;
-use super::tools::WORK;
+use super::util::WORK;
 use anyhow::{Context, Result, ensure};
 use elpis_appliance::audit::{Seen, audit, summary, sysctls};
-use elpis_appliance::owners::{PLACES, SECRETS};
+use elpis_appliance::permissions::{PLACES, SECRETS};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};

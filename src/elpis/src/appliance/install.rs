@@ -1,18 +1,18 @@
 //! Installs the running version on a disk: partitions, root file system, BIOS and UEFI boot loaders, and file
 //! systems for the state.
 
-use super::source::Source;
-use super::tools::{Mounted, Told, progress, run, told};
+use super::image::Source;
+use super::util::{Mounted, Told, progress, run, told};
 use super::{LOOK, STATE, answers, join, ssh, status, unlock};
-use crate::find::Cluster;
+use crate::locate::Cluster;
 use anyhow::{Context, Result, bail, ensure};
-use elpis_appliance::choice::{Choice, choice_of};
 use elpis_appliance::disk::{
     Disk, LAYOUT, LSBLK, SECTOR, boot_core, boot_sector, choose, disks, grub_variables, part_device,
     sgdisk_arguments,
 };
 use elpis_appliance::encryption::{Unlock, fits};
 use elpis_appliance::install::{Progress, Work};
+use elpis_appliance::install_target::{Choice, choice_of};
 use elpis_appliance::slots::{Slot, entry_name};
 use std::fs;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown};
@@ -82,7 +82,7 @@ async fn start(node: &Cluster, choice: &Choice, passphrase: Option<&str>, how: &
 
 /// Returns whether an installation, update or rollback unit is running.
 pub(super) fn runs() -> bool {
-    let units = [&format!("{UNIT}*"), super::update::UNIT, super::previous::UNIT];
+    let units = [&format!("{UNIT}*"), super::update::UNIT, super::rollback::UNIT];
     let asked = Command::new("systemctl").arg("is-active").args(units).output();
     asked.is_ok_and(|said| {
         String::from_utf8_lossy(&said.stdout).lines().any(|line| line == "active" || line == "activating")

@@ -2,14 +2,14 @@
 //! state.
 
 use super::{STATE, status};
-use crate::find::Cluster;
-use crate::operate;
+use crate::commands;
+use crate::locate::Cluster;
 use anyhow::{Context, Result, bail, ensure};
-use elpis_appliance::answers::{Answers, Join};
+use elpis_appliance::boot_config::{Answers, Join};
 use elpis_appliance::view::mine;
-use elpis_cluster::agent::Status;
+use elpis_cluster::daemon::Status;
 use elpis_monitor::self_monitoring::AGENT_NAME;
-use elpis_node_api::durable::write_whole;
+use elpis_node_api::atomic_file::write_whole;
 use elpis_node_api::{DatabaseKind, Method, Role};
 use serde_json::{Value, json};
 use std::fs;
@@ -149,7 +149,7 @@ fn not_done(text: &str) {
 async fn go(node: &Cluster, join: &Join) -> Result<()> {
     let body = json!({ "address": join.address, "words": join.words });
     node.node(Method::POST, "/v1/cluster/join", Some(&body)).await?;
-    operate::cluster::follow_join(node, |step, seconds| println!("{step} ({seconds:.1} s)")).await
+    commands::cluster::follow_join(node, |step, seconds| println!("{step} ({seconds:.1} s)")).await
 }
 
 fn wanted() -> Result<Option<Join>> {
@@ -406,7 +406,7 @@ pub(super) fn systemctl(arguments: &[&str]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_cluster::agent::NodeLine;
+    use elpis_cluster::daemon::NodeLine;
 
     fn status(names: &[&str]) -> Status {
         let node = |(name, id): (&&str, u64)| NodeLine { id, name: (*name).into(), ..NodeLine::default() };

@@ -3,16 +3,16 @@
 //! file: the unit always writes the image in the daemon's directory, and only if it is signed and not older.
 //! The daemon can also make a machine without agents or other nodes join a cluster.
 
-use super::source::Source;
+use super::image::Source;
 use super::update::{self, IMAGE};
-use super::{install, join, tools};
-use crate::find::Cluster;
+use super::{install, join, util};
+use crate::locate::Cluster;
 use anyhow::{Context, Result, bail, ensure};
-use elpis_appliance::answers::Join;
+use elpis_appliance::boot_config::Join;
 use elpis_appliance::install::Work;
-use elpis_cluster::agent::accounts::Admin;
-use elpis_cluster::agent::update::{Look, Machine};
-use elpis_cluster::agent::waiting::Newcomer;
+use elpis_cluster::daemon::accounts::Admin;
+use elpis_cluster::daemon::discovery::Newcomer;
+use elpis_cluster::daemon::update::{Look, Machine};
 use elpis_cluster::state::Secret;
 use elpis_cluster::types::PROTOCOL;
 use elpis_cluster::update::{Act, is_newer};
@@ -59,7 +59,7 @@ impl Machine for Appliance {
 
     fn look(&self) -> Look {
         let runs = update::version().unwrap_or_default();
-        let progress = tools::progress().filter(|progress| progress.work == Work::Update);
+        let progress = util::progress().filter(|progress| progress.work == Work::Update);
         let refuses = if install::is_installed() {
             String::new()
         } else {
@@ -91,7 +91,7 @@ impl Appliance {
         let order = Order { version: VERSION, what };
         let write = || {
             let text = serde_json::to_vec(&order)?;
-            elpis_node_api::durable::write_whole(&self.orders.join(ORDER), &text, 0o600)
+            elpis_node_api::atomic_file::write_whole(&self.orders.join(ORDER), &text, 0o600)
         };
         write().map_err(|error| format!("cannot write a request to {}: {error}", self.orders.display()))
     }

@@ -1,12 +1,12 @@
 //! Event loop of the status screen: draws it, reads keys and executes actions.
 
-use super::{facts, install, join, previous, status, unlock, update};
-use crate::find::Cluster;
-use crate::operate::cluster::address_and_words;
-use crate::operate::lost::GiveUp;
+use super::{facts, install, join, rollback, status, unlock, update};
+use crate::commands::cluster::address_and_words;
+use crate::commands::recover::GiveUp;
+use crate::locate::Cluster;
 use anyhow::{Context, Result};
-use elpis_appliance::choice::choice_of;
-use elpis_appliance::keys::{Asks, Deed, Key, join_of, network_of};
+use elpis_appliance::install_target::choice_of;
+use elpis_appliance::keybindings::{Asks, Deed, Key, join_of, network_of};
 use elpis_appliance::screen::{SIZE, draw};
 use elpis_appliance::view::Facts;
 use elpis_node_api::Method;
@@ -124,9 +124,9 @@ async fn carry_out(node: &Cluster, deed: Deed) -> Vec<String> {
         },
         Deed::Zone(line) => join::set_zone(node, line.trim()).await.map(|said| vec![said]),
         Deed::Update => update::order().map(|said| vec![said]),
-        Deed::Previous => previous::order().map(|said| vec![said]),
+        Deed::Previous => rollback::order().map(|said| vec![said]),
         Deed::Login(code) => super::login::open(&code).map(|()| vec!["logging in".to_owned()]),
-        Deed::Log => super::tools::log().map(|lines| match lines.is_empty() {
+        Deed::Log => super::util::log().map(|lines| match lines.is_empty() {
             true => vec!["No errors or warnings since boot.".to_owned()],
             false => lines,
         }),

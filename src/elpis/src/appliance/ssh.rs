@@ -6,10 +6,10 @@
 //! privileges.
 
 use super::join::{OWN_MACHINE, hand_over, systemctl};
-use super::tools::run;
+use super::util::run;
 use anyhow::{Context, Result, ensure};
-use elpis_appliance::answers::{SshKey, authorized_keys};
-use elpis_node_api::durable::{remove, write_whole};
+use elpis_appliance::boot_config::{SshKey, authorized_keys};
+use elpis_node_api::atomic_file::{remove, write_whole};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;

@@ -2,13 +2,13 @@
 //! TPM or by a key entered on the screen. Keys are passed to external programs through in-memory files that
 //! only root can read.
 
-use super::tools::{WORK, run};
+use super::util::{WORK, run};
 use super::{STATE, join, update};
 use anyhow::{Context, Result, anyhow, ensure};
 use aws_lc_rs::rand;
 use elpis_appliance::disk::{LAYOUT, part_device};
 use elpis_appliance::encryption::{Locked, RECOVERY_BYTES, Unlock, meant, recovery_key};
-use elpis_node_api::durable::write_whole;
+use elpis_node_api::atomic_file::write_whole;
 use std::fs;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -164,7 +164,7 @@ pub(super) fn keep(key: &str, state: Option<&Path>) -> Result<()> {
 
 /// Removes the displayed recovery key of an earlier installation, which is no longer valid.
 pub(super) fn forget_shown() -> Result<()> {
-    elpis_node_api::durable::remove(&file(SHOWN)).context("cannot remove the previous recovery key")
+    elpis_node_api::atomic_file::remove(&file(SHOWN)).context("cannot remove the previous recovery key")
 }
 
 /// Returns the recovery key of the disk that was just installed on.
@@ -185,7 +185,7 @@ pub(super) fn show_recovery_key<T>(show: impl FnOnce(&str) -> T) -> Result<T> {
          viewed",
     )?;
     let shown = show(&key);
-    elpis_node_api::durable::remove(&path).context("cannot remove the recovery key")?;
+    elpis_node_api::atomic_file::remove(&path).context("cannot remove the recovery key")?;
     Ok(shown)
 }
 

@@ -1,8 +1,8 @@
 //! Writes a newer version to the inactive slot, and confirms or rejects the running version after a boot.
 
+use super::image::{self, Source};
 use super::install::{NOTES, is_installed, runs};
-use super::source::{self, Source};
-use super::tools::{Mounted, Told, told};
+use super::util::{Mounted, Told, told};
 use super::{LOOK, health, join, unlock};
 use anyhow::{Context, Result, ensure};
 use elpis_appliance::disk::{grub_variables, part_device};
@@ -77,7 +77,7 @@ pub(super) fn write() -> Result<()> {
     let (disk, slot) = running()?;
     told(Progress::new(Work::Update, &disk), |told| {
         told.step("reading the medium")?;
-        write_slot(&disk, slot.other(), &source::find()?, told)
+        write_slot(&disk, slot.other(), &image::find()?, told)
     })
 }
 

@@ -4,7 +4,7 @@
 use super::archive::Archive;
 use crate::dev::layout::Layout;
 use crate::dev::{control, mariadb, process};
-use crate::find::{Cluster, Place};
+use crate::locate::{Cluster, Place};
 use anyhow::Result;
 use elpis_node_api::Method;
 use nix::fcntl::OFlag;

@@ -1,7 +1,7 @@
 //! `elpis alert`, `elpis problem` and `elpis downtime`.
 
 use super::settings::{PutCompound, PutRule, PutWay, SetDelivery, SetUpAlerts, Settings};
-use crate::operate::time;
+use crate::commands::time;
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]

@@ -1,7 +1,7 @@
 //! Commands that administer nodes, the cluster, users and the database.
 
 use super::NodeDaemon;
-use crate::operate::time::duration_in;
+use crate::commands::time::duration_in;
 use clap::{Args, Subcommand};
 use elpis_monitor::time::{Unit, parse_duration};
 use std::path::PathBuf;
@@ -73,7 +73,7 @@ pub(crate) enum Update {
         #[arg(long)]
         with_pause: bool,
         /// How long to observe each node before updating the next one
-        #[arg(long, value_name = "DURATION", default_value_t = 60, value_parser = crate::operate::time::seconds_in(1..=86_400))]
+        #[arg(long, value_name = "DURATION", default_value_t = 60, value_parser = crate::commands::time::seconds_in(1..=86_400))]
         watch: u32,
     },
     /// Stop the update. No further node is updated, and the current one takes work again

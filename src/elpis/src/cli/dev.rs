@@ -59,7 +59,7 @@ pub(crate) struct Demo {
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub(crate) checks: u32,
     /// Check interval in seconds
-    #[arg(long, default_value_t = 5, value_parser = crate::operate::time::seconds_in(1..=300))]
+    #[arg(long, default_value_t = 5, value_parser = crate::commands::time::seconds_in(1..=300))]
     pub(crate) interval: u32,
     /// Number of kills, alternating between the master and the database primary (or another node)
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
@@ -72,7 +72,7 @@ pub(crate) struct Demo {
 #[derive(Args, Debug)]
 pub(crate) struct Feed {
     /// Report interval in seconds
-    #[arg(long, default_value_t = 10, value_parser = crate::operate::time::seconds_in(1..=3_600))]
+    #[arg(long, default_value_t = 10, value_parser = crate::commands::time::seconds_in(1..=3_600))]
     pub(crate) interval: u32,
     /// Send one report and exit
     #[arg(long)]

@@ -243,7 +243,7 @@ pub(crate) struct CheckAdd {
     #[arg(long, conflicts_with = "from")]
     pub(crate) name: Option<String>,
     /// Check interval: 60, 5m
-    #[arg(long, value_name = "DURATION", value_parser = crate::operate::time::seconds_in(1..=86_400))]
+    #[arg(long, value_name = "DURATION", value_parser = crate::commands::time::seconds_in(1..=86_400))]
     pub(crate) interval: Option<u32>,
 }
 

@@ -4,7 +4,7 @@
 
 use super::layout::{Layout, write_whole};
 use anyhow::{Context, Result, bail};
-use elpis_cluster::agent::accounts::socket_url;
+use elpis_cluster::daemon::accounts::socket_url;
 use elpis_database::{program, user_name};
 use std::fs;
 use std::io::Read;

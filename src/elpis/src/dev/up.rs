@@ -3,8 +3,8 @@
 use super::layout::{Layout, NodePorts, Ports, local};
 use super::{control, mariadb, process, supervisor, tail};
 use crate::cli::Up;
-use crate::find::Cluster;
-use crate::operate::cluster as orders;
+use crate::commands::cluster as orders;
+use crate::locate::Cluster;
 use crate::output;
 use anyhow::{Context, Result, bail};
 use elpis_node_api::Method;
@@ -149,7 +149,7 @@ async fn form(layout: &Layout, ports: &Ports, steps: &Steps, within: Duration) -
         ports.nodes.iter().filter(|node| !layout.down_mark(&node.name).exists()).collect();
     if !ports.managed {
         let password = layout.database_password()?;
-        crate::operate::database::migrate(&mariadb::url(layout), mariadb::USER, password).await?;
+        crate::commands::database::migrate(&mariadb::url(layout), mariadb::USER, password).await?;
         steps.say("the database schema is up to date");
     }
     for (index, node) in wanted.iter().enumerate() {

@@ -1,7 +1,7 @@
 //! The holiday calendar: dates that are treated as another weekday, such as `12-25 sunday, 2027-05-17
 //! sunday`.
 
-use super::typed::DAYS;
+use super::parse::DAYS;
 use super::{Day, SpecialDay, special_day};
 use crate::cron::date;
 use crate::time::parse_weekday;

@@ -1,8 +1,8 @@
 //! SNMP v2c and v3 traps of `DISMAN-EVENT-MIB`: one trap for each change.
 
 use crate::body::truncate;
-use crate::engine::EngineCache;
 use crate::notification::{Entry, State};
+use crate::snmp_engine::EngineCache;
 use crate::{Channel, Notification, Outcome, Properties, Transport};
 use async_snmp::{Auth, AuthProtocol, Client, Oid, PrivProtocol, UsmConfig, Value, VarBind};
 use elpis_monitor::alert::{Cipher, Hash, Receiver, TrapUser};

@@ -2,8 +2,8 @@
 
 use super::NetworkConfig;
 use super::checks::{Checks, Held};
-use super::judges::Judges;
-use super::planner::{Due, Planner};
+use super::connections::Judges;
+use super::scheduler::{Due, Planner};
 use elpis_monitor::ModuleId;
 use elpis_node_api::{Link, Map, NodeId};
 use elpis_probe::{Outcome, ProbeResult, Prober, together};

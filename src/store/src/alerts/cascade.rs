@@ -1,6 +1,6 @@
 //! Cascade protection: finds the agents whose alerts are suppressed while their parent is down.
 
-use crate::info::is_older;
+use crate::agent_info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};

@@ -1,6 +1,6 @@
 //! Reads compound alerts and evaluates their current state. The tables were added in schema 9.
 
-use crate::info::is_older;
+use crate::agent_info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};

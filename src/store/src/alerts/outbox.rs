@@ -6,10 +6,10 @@
 //! state may have been delivered.
 
 use super::resolves::copy_to_other_channels;
+use crate::agent_info::is_older;
 use crate::batch::fenced;
 use crate::bulk::cut;
 use crate::columns::Reader;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, MessageKind, Secret, Store, StoreError, Writer};

@@ -1,7 +1,7 @@
 //! Resolves that the data servers cannot queue: for deleted modules and rules, and for fallback channels.
 
+use crate::agent_info::is_older;
 use crate::batch::fenced;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer};

@@ -1,8 +1,8 @@
 //! Loads alert rules and downtimes for the data server: all at once, and again only after an operator has
 //! changed them.
 
+use crate::agent_info::is_older;
 use crate::columns::Reader;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};

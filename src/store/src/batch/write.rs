@@ -79,8 +79,8 @@ pub(super) struct Prepared<'a> {
     modules: Option<String>,
     unforce: Vec<ModuleId>,
     /// The run history rows: writer name and executions.
-    runs: Vec<(String, crate::ledger::Packed)>,
-    missed: &'a crate::info::Missed,
+    runs: Vec<(String, crate::run_history::Packed)>,
+    missed: &'a crate::agent_info::Missed,
 }
 
 impl<'a> Prepared<'a> {
@@ -88,7 +88,7 @@ impl<'a> Prepared<'a> {
         b: &'a Batch,
         ledger: bool,
         packs: bool,
-        missed: &'a crate::info::Missed,
+        missed: &'a crate::agent_info::Missed,
     ) -> Prepared<'a> {
         let mut reports: Vec<_> = b.reports.iter().collect();
         reports.sort();
@@ -145,7 +145,7 @@ impl<'a> Prepared<'a> {
             )
             .await
             .map_err(known_key)?;
-        crate::info::repeats(c, &self.b.repeats).await?;
+        crate::agent_info::repeats(c, &self.b.repeats).await?;
         self.ledger(c).await?;
         let has_ordinals = self.numbers.iter().any(|(row, _)| row.n > 0);
         let numbers = if has_ordinals { NUMBERS } else { FIRST_NUMBERS };
@@ -177,7 +177,7 @@ impl<'a> Prepared<'a> {
                 },
             )
             .await?;
-        crate::curve::drop_needless(c, &self.b.needless).await?;
+        crate::late_samples::drop_needless(c, &self.b.needless).await?;
         BASES
             .run(c, &self.bases, flat, |q, (module, value, time)| {
                 q.add(module.0);
@@ -217,7 +217,7 @@ impl<'a> Prepared<'a> {
         if let Some(json) = &self.modules {
             sqlx::query(MODULES).bind(json).execute(&mut *c).await?;
         }
-        crate::info::write(c, &self.b.infos, self.missed).await?;
+        crate::agent_info::write(c, &self.b.infos, self.missed).await?;
         UNFORCE.run(c, &self.unforce, |_| 8, |q, module| q.add(module.0)).await?;
         crate::create::schedule(c, &self.b.schedules).await?;
         events(c, &self.b.events).await?;
@@ -257,11 +257,11 @@ impl<'a> Prepared<'a> {
 
 /// Returns the run history rows: the writer's own runs, then those that servers on other nodes ran for it.
 /// Each name includes the writer's name, which keeps it unique.
-fn runs(b: &Batch, list: bool) -> Vec<(String, crate::ledger::Packed)> {
+fn runs(b: &Batch, list: bool) -> Vec<(String, crate::run_history::Packed)> {
     let Some(flush) = &b.flush else { return Vec::new() };
-    let own = (b.writer.name.clone(), crate::ledger::Packed::new(&flush.executions, list));
+    let own = (b.writer.name.clone(), crate::run_history::Packed::new(&flush.executions, list));
     let others = b.runs_elsewhere.iter().map(|(node, executions)| {
-        (format!("{node}/for {}", b.writer.name), crate::ledger::Packed::new(executions, list))
+        (format!("{node}/for {}", b.writer.name), crate::run_history::Packed::new(executions, list))
     });
     std::iter::once(own).chain(others).collect()
 }

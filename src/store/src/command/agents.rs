@@ -1,14 +1,14 @@
 //! Commands that add agents manually and change their settings.
 
 use super::checks::named;
+use super::lookup::{self, no_loop};
 use super::modules::AGENTS;
-use super::names::{self, no_loop};
 use super::{Act, Applied, Change, Command, Touched, json_ids, tell};
 use crate::batch::{Stop, write};
 use crate::columns::{self, Reader};
 use crate::create::{LOCK, insert_agent};
 use crate::statements::statements;
-use crate::{StoreError, own};
+use crate::{StoreError, agent_overrides};
 use elpis_monitor::setting::{AGENT, IN_FILES, change};
 use elpis_monitor::{Agent, AgentId, AgentOwn, AgentSettings, ModuleId, Wanted, plain_name};
 use serde_json::{Value, json};
@@ -71,7 +71,7 @@ impl Command for AddAgent {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Done>, Stop> {
-        if let Some(id) = names::exact_agent(c, &self.name).await? {
+        if let Some(id) = lookup::exact_agent(c, &self.name).await? {
             return Ok(Applied { done: (id, false), touched: Vec::new() });
         }
         // The agent has never reported.
@@ -132,7 +132,7 @@ pub(super) async fn set(
         .fetch_all(&mut *c)
         .await?;
     let parents: HashMap<u32, String> = parents.into_iter().collect();
-    let mut owns = own::of(c, &ids).await?;
+    let mut owns = agent_overrides::of(c, &ids).await?;
     let by_id: HashMap<AgentId, &Change<AgentId>> =
         changes.iter().map(|change| (change.id, change)).collect();
     let (mut agents, mut touched, mut owned) = (Vec::new(), Vec::new(), Vec::new());
@@ -155,7 +155,7 @@ pub(super) async fn set(
         if after.parent != before.parent && !after.parent.is_empty() {
             // Record the parent's canonical name instead of the input, because an undo compares against it.
             if !named.contains_key(&after.parent) {
-                let id = names::agent(c, &after.parent).await?;
+                let id = lookup::agent(c, &after.parent).await?;
                 let (_, name) = sqlx::query_as::<_, (u32, String)>(PARENTS)
                     .bind(json_ids(std::iter::once(id.0)))
                     .fetch_one(&mut *c)
@@ -181,13 +181,13 @@ pub(super) async fn set(
             continue;
         }
         if after.group != before.group {
-            after.agent.group = names::group(c, &after.group).await?;
+            after.agent.group = lookup::group(c, &after.group).await?;
         }
         if after.parent != before.parent {
             if after.parent.is_empty() {
                 after.agent.parent = AgentId(0);
             }
-            no_loop(c, names::PARENT, (after.agent.id.0, after.agent.parent.0), &what).await?;
+            no_loop(c, lookup::PARENT, (after.agent.id.0, after.agent.parent.0), &what).await?;
         }
         if after.own.safe_mode != before.own.safe_mode {
             let add = "add it first";
@@ -211,7 +211,7 @@ pub(super) async fn set(
         // Must run before the update, because it reads the old values.
         sqlx::query(write::RESCHEDULE).bind(now).bind(&json).execute(&mut *c).await?;
         sqlx::query(UPDATE).bind(&json).execute(&mut *c).await?;
-        own::write(c, &owned).await?;
+        agent_overrides::write(c, &owned).await?;
         tell(c, agents.iter()).await?;
     }
     Ok(touched)
@@ -228,7 +228,7 @@ async fn has_module(
     if name.is_empty() {
         return Ok(());
     }
-    let modules = names::modules(c, agent).await?;
+    let modules = lookup::modules(c, agent).await?;
     let is_there = modules.iter().any(|(_, one)| plain_name(one) == plain_name(name));
     match modules.is_empty() || is_there {
         true => Ok(()),

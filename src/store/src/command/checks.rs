@@ -1,7 +1,7 @@
 //! Commands that add network checks, copy them, and run one immediately.
 
-use super::remove::{standing, touch};
-use super::{Act, Applied, Command, Touched, names};
+use super::delete::{standing, touch};
+use super::{Act, Applied, Command, Touched, lookup};
 use crate::batch::Stop;
 use crate::create::{COUNT_ROW, add_modules, insert_agent};
 use crate::statements::statements;
@@ -143,7 +143,7 @@ impl Command for CopyChecks {
     const DOING: &'static str = "copying checks";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<usize>, Stop> {
-        let (from, to) = (names::agent(c, &self.from).await?, names::agent(c, &self.to).await?);
+        let (from, to) = (lookup::agent(c, &self.from).await?, lookup::agent(c, &self.to).await?);
         let from = super::agents::locked(c, from).await?;
         let to = super::agents::locked(c, to).await?;
         let rows = sqlx::query(CHECKS_OF).bind(from.id.0).fetch_all(&mut *c).await?;

@@ -1,8 +1,8 @@
 //! Commands that create, change and delete compound alerts. Each compound alert has a module, which rules,
 //! pages and users treat like any other module.
 
-use super::remove::DeleteModule;
-use super::{Act, Applied, Command, Touched, names};
+use super::delete::DeleteModule;
+use super::{Act, Applied, Command, Touched, lookup};
 use crate::StoreError;
 use crate::alerts::{Compound, compounds};
 use crate::batch::Stop;
@@ -96,7 +96,7 @@ impl Command for PutCompound {
             )));
         }
         if let Some(stands) = stands.filter(|stands| stands.agent != after.agent) {
-            if names::agent(c, &after.agent).await? != stands.owner {
+            if lookup::agent(c, &after.agent).await? != stands.owner {
                 return Err(invalid(format!(
                     "compound alert {name} belongs to agent {}; to move it, delete it and create it on \
                      the other agent",
@@ -112,7 +112,7 @@ impl Command for PutCompound {
         }
         let agent = match stands {
             Some(stands) => stands.owner,
-            None => names::agent(c, &after.agent).await?,
+            None => lookup::agent(c, &after.agent).await?,
         };
         let mut elements = Vec::new();
         for (operation, named) in elements_typed(&after.when).map_err(invalid)? {
@@ -155,8 +155,8 @@ async fn make(c: &mut MySqlConnection, agent: AgentId, name: &str, now: i64) -> 
 }
 
 async fn module_named(c: &mut MySqlConnection, own: AgentId, named: &Named) -> Result<ModuleId, Stop> {
-    let agent = if named.agent.is_empty() { own } else { names::agent(c, &named.agent).await? };
-    let modules = names::modules(c, agent).await?;
+    let agent = if named.agent.is_empty() { own } else { lookup::agent(c, &named.agent).await? };
+    let modules = lookup::modules(c, agent).await?;
     let found = modules.iter().find(|(_, name)| plain_name(name) == plain_name(&named.module));
     found.map(|(id, _)| ModuleId(*id)).ok_or_else(|| {
         let of = if named.agent.is_empty() { "the alert's agent" } else { &named.agent };

@@ -4,7 +4,7 @@
 mod batches;
 
 use super::checks::named;
-use super::{Act, Applied, Change, Command, Touched, agents, groups, json_ids, modules, names};
+use super::{Act, Applied, Change, Command, Touched, agents, groups, json_ids, lookup, modules};
 use crate::batch::Stop;
 use crate::create::{COUNT_ROWS, add_modules, insert_agent};
 use crate::statements::statements;
@@ -96,7 +96,7 @@ impl Command for ApplyConfig<'_> {
         // Create all groups first, because a group's parent may appear later in the file.
         let mut ids = Vec::new();
         for group in &self.0.groups {
-            match names::group(c, &group.name).await {
+            match lookup::group(c, &group.name).await {
                 Ok(id) => ids.push((id, &group.wanted)),
                 Err(Stop::Error(StoreError::NotFound(_))) => {
                     let new = super::AddGroup { name: group.name.clone(), wanted: Wanted::new() };
@@ -115,7 +115,7 @@ impl Command for ApplyConfig<'_> {
         // they may refer to any agent or module in the file.
         let (mut new, mut standing) = (Vec::new(), Vec::new());
         for agent in &self.0.agents {
-            if let Some(id) = names::exact_agent(c, &agent.name).await? {
+            if let Some(id) = lookup::exact_agent(c, &agent.name).await? {
                 standing.push((id, agent));
                 continue;
             }

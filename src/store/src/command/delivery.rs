@@ -2,9 +2,9 @@
 
 mod validate;
 
-use super::{Act, Applied, Command, Touched, messages, ways};
+use super::{Act, Applied, Command, Touched, channels, notifications};
+use crate::agent_info::is_older;
 use crate::batch::Stop;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
@@ -256,8 +256,8 @@ impl Command for SetDelivery {
         let touched = set(c, &self.0).await?;
         let affects_sending = self.0.keys().any(|name| name != "console_address" && name != "heartbeat");
         if touched.is_some() && affects_sending {
-            let channels = ways::all(c).await?;
-            messages::resume(c, &channels, |_| true, now).await?;
+            let channels = channels::all(c).await?;
+            notifications::resume(c, &channels, |_| true, now).await?;
         }
         Ok(Applied { done: (), touched: touched.into_iter().collect() })
     }
@@ -279,6 +279,6 @@ pub(super) async fn set(c: &mut MySqlConnection, wanted: &Wanted) -> Result<Opti
         (*before, *after) = (validate::describe_certificates(before), validate::describe_certificates(after));
     }
     Ok(Some(
-        Touched::new(Act::Changed, "settings", 0, "of notification delivery").with(ways::public(changed)),
+        Touched::new(Act::Changed, "settings", 0, "of notification delivery").with(channels::public(changed)),
     ))
 }

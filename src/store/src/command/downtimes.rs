@@ -1,6 +1,6 @@
 //! Commands that schedule and end downtimes.
 
-use super::{Act, Applied, Command, Touched, names};
+use super::{Act, Applied, Command, Touched, lookup};
 use crate::StoreError;
 use crate::alerts::renewed;
 use crate::batch::Stop;
@@ -88,7 +88,7 @@ impl Command for AddDowntime {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, Stop> {
         let group = match self.group.trim() {
             "" => 0,
-            group => names::group(c, group).await?.0,
+            group => lookup::group(c, group).await?.0,
         };
         let from = if self.from == 0 { now } else { self.from };
         if !(0..=now + MAX_LEAD_S).contains(&from) {
@@ -97,7 +97,7 @@ impl Command for AddDowntime {
             )
             .into());
         }
-        let zone = crate::zone::read(c).await?;
+        let zone = crate::timezone::read(c).await?;
         let to = if self.cron.is_empty() { from + self.length_s } else { 0 };
         if to != 0 && to <= now {
             let range = format_time_range(from, to, now, &zone);

@@ -2,8 +2,8 @@
 
 use super::delivery::web_address;
 use super::{Act, Applied, Change, Command, Touched};
+use crate::agent_info::is_older;
 use crate::batch::Stop;
-use crate::info::is_older;
 use crate::load::{SETTINGS, settings};
 use crate::pool::run;
 use crate::statements::statements;

@@ -1,11 +1,11 @@
 //! Commands that create, rename, nest and delete agent groups. Only empty groups can be deleted.
 
-use super::names::{self, no_loop};
+use super::lookup::{self, no_loop};
 use super::{Act, Applied, Command, Touched};
+use crate::agent_info::is_older;
 use crate::alerts::renewed;
 use crate::batch::Stop;
 use crate::error::{DUPLICATE, number};
-use crate::info::is_older;
 use crate::statements::statements;
 use crate::{Group, Secret, StoreError};
 use elpis_monitor::setting::{Setting, Typed, change, line};
@@ -120,7 +120,7 @@ fn taken(name: &str) -> impl Fn(sqlx::Error) -> Stop {
 /// Fails if another group has this name, ignoring case, because agents' reports could not distinguish the
 /// two.
 async fn is_free(c: &mut MySqlConnection, name: &str, own: Option<GroupId>) -> Result<(), Stop> {
-    match names::group(c, name).await {
+    match lookup::group(c, name).await {
         Ok(id) if Some(id) != own => {
             Err(StoreError::Taken(format!("a group {name:?} already exists")).into())
         }
@@ -153,7 +153,7 @@ impl Command for AddGroup {
         let name = self.name.trim();
         is_free(c, name, None).await?;
         if let Some(parent) = self.wanted.get("parent").filter(|parent| !parent.trim().is_empty()) {
-            names::group(c, parent.trim()).await?;
+            lookup::group(c, parent.trim()).await?;
         }
         let made = sqlx::query(INSERT_GROUP).bind(name).execute(&mut *c).await.map_err(taken(name))?;
         let id = GroupId(u32::try_from(made.last_insert_id()).unwrap_or(0));
@@ -176,7 +176,7 @@ impl Command for SetGroup {
     const DOING: &'static str = "changing a group";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, Stop> {
-        let id = names::group(c, &self.group).await?;
+        let id = lookup::group(c, &self.group).await?;
         let touched = set(c, id, &self.wanted).await?;
         Ok(Applied { done: (), touched: touched.into_iter().collect() })
     }
@@ -201,9 +201,9 @@ pub(super) async fn set(
     if after.parent != before.parent {
         after.group.parent = match after.parent.as_str() {
             "" => GroupId(0),
-            parent => names::group(c, parent).await?,
+            parent => lookup::group(c, parent).await?,
         };
-        no_loop(c, names::GROUP_PARENT, (id.0, after.group.parent.0), &what).await?;
+        no_loop(c, lookup::GROUP_PARENT, (id.0, after.group.parent.0), &what).await?;
     }
     let query = sqlx::query(UPDATE_GROUP).bind(&after.group.name).bind(after.group.parent.0);
     let query = query.bind(after.group.password.expose()).bind(&after.description).bind(id.0);
@@ -224,7 +224,7 @@ impl Command for DeleteGroup {
     const DOING: &'static str = "deleting a group";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, Stop> {
-        let id = names::group(c, &self.0).await?;
+        let id = lookup::group(c, &self.0).await?;
         let no =
             |why: String| Stop::from(StoreError::Taken(format!("group {} was not deleted: {why}", self.0)));
         if id == UNKNOWN {

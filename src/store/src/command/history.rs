@@ -2,22 +2,22 @@
 //! `tconfig`, except for the password, which is in `tdelivery` because fewer database accounts may read that
 //! table.
 
-mod address;
 mod hold;
+mod url;
 
 pub use hold::{ReleaseRetentionHold, RetentionHold};
 
 use super::{Act, Applied, Command, Touched, delivery, general};
+use crate::agent_info::is_older;
 use crate::batch::Stop;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Secret, Store, StoreError};
-use address::Way;
 use elpis_monitor::Wanted;
 use elpis_monitor::setting::{Changed, Setting, Typed, change, line, whole, yes_no};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
+use url::Way;
 
 statements! {
     HISTORY_SETTINGS = "SELECT token, value FROM tconfig WHERE token LIKE 'history\\_db\\_%' OR token LIKE 'history\\_event\\_%'";

@@ -2,8 +2,8 @@
 
 use super::{Act, Applied, Command, Touched};
 use crate::StoreError;
+use crate::agent_info::is_older;
 use crate::batch::Stop;
-use crate::info::is_older;
 use crate::statements::statements;
 use sqlx::mysql::MySqlConnection;
 

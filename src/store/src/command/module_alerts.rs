@@ -1,6 +1,6 @@
 //! Commands for one rule on one module: standby, disable and forced firing.
 
-use super::remove::{standing, touch};
+use super::delete::{standing, touch};
 use super::{Act, Applied, Command, Touched};
 use crate::alerts::{self, Message};
 use crate::batch::{Stop, write};

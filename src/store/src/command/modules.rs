@@ -1,6 +1,6 @@
 //! The command that changes the settings of one module or of thousands at once.
 
-use super::{Act, Applied, Change, Command, Touched, json_ids, names, tell};
+use super::{Act, Applied, Change, Command, Touched, json_ids, lookup, tell};
 use crate::batch::{Stop, write};
 use crate::bulk::Bulk;
 use crate::columns::{
@@ -8,7 +8,7 @@ use crate::columns::{
 };
 use crate::create::{COUNT_ROWS, module_bytes, runs_each, schedule};
 use crate::statements::statements;
-use crate::{StoreError, own};
+use crate::{StoreError, agent_overrides};
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::setting::{Changed, IN_FILES, MODULE, change};
 use elpis_monitor::{Agent, AgentId, AgentOwn, Counts, Module, ModuleId, Status, plain_name};
@@ -117,7 +117,7 @@ impl Locked {
         let modules = sqlx::query(MODULES).bind(&ids).fetch_all(&mut *c).await?;
         let modules = modules.iter().map(|row| columns::module(&mut Reader::new(row)));
         let modules = modules.collect::<Result<_, _>>()?;
-        let owns = own::of(c, &agents_json).await?;
+        let owns = agent_overrides::of(c, &agents_json).await?;
         Ok(Locked { agents, modules, states, owns })
     }
 }
@@ -231,7 +231,7 @@ pub(super) async fn set(
     schedule(c, &due).await?;
     let owns: Vec<(AgentId, AgentOwn)> =
         owned.iter().filter_map(|agent| Some((*agent, locked.owns.remove(agent)?))).collect();
-    own::write(c, &owns).await?;
+    agent_overrides::write(c, &owns).await?;
     let changed: HashSet<AgentId> = rows.iter().map(|module| module.agent).chain(owned).collect();
     tell(c, locked.agents.values().filter(|agent| changed.contains(&agent.id))).await?;
     Ok(touched)
@@ -239,7 +239,7 @@ pub(super) async fn set(
 
 /// Fails if two of the agent's modules would have the same name.
 async fn no_name_twice(c: &mut MySqlConnection, agent: AgentId, rows: &[Module]) -> Result<(), Stop> {
-    let stand = names::modules(c, agent).await?;
+    let stand = lookup::modules(c, agent).await?;
     let new: HashMap<u32, &str> = rows
         .iter()
         .filter(|module| module.agent == agent)

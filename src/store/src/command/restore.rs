@@ -1,8 +1,8 @@
 //! The parts of alerting that a restore pauses, and the command that resumes them.
 
 use super::{Act, Applied, Command, Touched};
+use crate::agent_info::is_older;
 use crate::batch::Stop;
-use crate::info::is_older;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::{Store, StoreError};

@@ -1,7 +1,7 @@
 //! Commands that create, change and delete alert rules, and the default rules for a new cluster.
 
-use super::names;
-use super::{Act, Applied, Command, PutWay, Touched, delivery, json_ids, ways};
+use super::lookup;
+use super::{Act, Applied, Command, PutWay, Touched, channels, delivery, json_ids};
 use crate::alerts::renewed;
 use crate::batch::Stop;
 use crate::statements::statements;
@@ -320,20 +320,20 @@ impl Command for PutRule {
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<u32>, Stop> {
         let name = self.name.trim();
-        let ways = ways::all(c).await?;
+        let ways = channels::all(c).await?;
         let rules = alerting(c).await?.rules;
-        let groups = names::groups(c).await?;
+        let groups = lookup::groups(c).await?;
         let stands = rules.iter().find(|rule| rule.template.name.to_lowercase() == name.to_lowercase());
         let mut after = stands.map(|rule| RuleSettings::of(rule, &ways, &groups)).unwrap_or_default();
         let changed = change(RULE, &mut after, &self.wanted)
             .map_err(|why| StoreError::Invalid(format!("rule {name}: {why}")))?;
         let group = match after.group.as_str() {
             "" => 0,
-            group => names::group(c, group).await?.0,
+            group => lookup::group(c, group).await?.0,
         };
         let mut tells = Vec::new();
         for (way, tell) in &after.tells {
-            tells.push(Tell { way: ways::named(&ways, way)?.id, ..*tell });
+            tells.push(Tell { way: channels::named(&ways, way)?.id, ..*tell });
         }
         if stands.is_some() && changed.is_empty() {
             return Ok(Applied { done: after.rule.id, touched: Vec::new() });
@@ -390,7 +390,7 @@ impl Command for PutRule {
         renewed(c).await?;
         let summary = match *window == Window::default() {
             true => String::new(),
-            false => format!("active {}", window.describe(&crate::zone::read(c).await?)),
+            false => format!("active {}", window.describe(&crate::timezone::read(c).await?)),
         };
         Ok(Applied::one(id, Touched::new(act, "rule", id, name).with(changed).with_summary(summary)))
     }
@@ -463,7 +463,7 @@ impl Command for SetUpAlerts {
                 made.push(name.to_owned());
             }
         }
-        let (rules, ways) = (alerting(c).await?.rules, ways::all(c).await?);
+        let (rules, ways) = (alerting(c).await?.rules, channels::all(c).await?);
         for (name, when, values) in FIRST_RULES {
             let stands = rules.iter().find(|rule| rule.template.name == name);
             // Keep the channels that the rule already notifies.

@@ -5,9 +5,9 @@
 //! problems, and each module's last status change. A module's status at any time after the archived period is
 //! therefore known without the history database.
 
-use super::mover::{Moved, remember};
+use super::archiver::{Moved, remember};
 use super::plan::{Course, Place, Progress};
-use super::there::There;
+use super::target::There;
 use crate::batch::{Stop, fenced};
 use crate::bulk::{Binder, Bulk};
 use crate::columns::Reader;

@@ -6,7 +6,7 @@
 
 use super::plan::{Course, Progress};
 use super::told;
-use crate::info::is_older;
+use crate::agent_info::is_older;
 use crate::pool::{Conn, run};
 use crate::statements::statements;
 use crate::{History, Store, StoreError};

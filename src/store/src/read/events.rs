@@ -1,8 +1,8 @@
 //! Event search, across the main database and the archived events in the history database.
 
 use super::*;
+use crate::agent_info::is_older;
 use crate::history::old;
-use crate::info::is_older;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::AlertMode;
-use crate::info::is_older;
+use crate::agent_info::is_older;
 use elpis_monitor::alert::Rule;
 
 statements! {

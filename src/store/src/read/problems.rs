@@ -3,7 +3,7 @@
 //! All problems are read with few columns, so that the counts are exact. Only those of one page are read in full.
 
 use super::*;
-use crate::info::is_older;
+use crate::agent_info::is_older;
 use crate::{MessageFilter, MessageRow};
 use elpis_monitor::alert::{Above, Alerting, Condition, Downtime, PRIORITIES, Rule, held_back_by};
 use elpis_monitor::safe_mode;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ServerKind;
-use crate::info::is_older;
+use crate::agent_info::is_older;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::HashSet;
 

@@ -3,10 +3,10 @@
 mod config;
 mod context;
 mod delivery;
-mod gather;
 mod graphs;
+mod grouping;
 mod orphans;
-mod pace;
+mod rate_limit;
 mod retry;
 mod routing;
 
@@ -19,7 +19,7 @@ use delivery::{Progress, Totals, deliver};
 use elpis_command_runner::Runner;
 use elpis_store::CommitError;
 use futures_util::future::BoxFuture;
-use pace::Pace;
+use rate_limit::Pace;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,7 +156,7 @@ impl Dispatcher {
         self.context = Arc::new(Context::load(&run, self.runner.as_ref(), Some(&self.context)).await?);
         let mut waiting = routing::route(&self.context, waiting, now_ms).await;
         waiting.retain(|message| !busy.contains(&message.by));
-        let groups = gather::letters(waiting, &self.context.channels, now_ms);
+        let groups = grouping::letters(waiting, &self.context.channels, now_ms);
         for (channel, groups) in self.pace.keep(groups, &self.context.channels, now_ms) {
             let served: HashSet<u32> =
                 groups.iter().flatten().map(|message| message.way).chain([channel]).collect();

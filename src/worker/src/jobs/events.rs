@@ -1,11 +1,11 @@
 //! The `events` job: continuously records cluster changes as events, alongside those of monitored agents.
 
-mod seen;
+mod diff;
 
 use crate::{Job, Needs, Outcome, Run, Schedule};
+use diff::Seen;
 use elpis_monitor::{AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
 use futures_util::future::BoxFuture;
-use seen::Seen;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

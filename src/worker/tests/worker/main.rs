@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step should fail the test
 
 #[allow(dead_code)] // the data server's tests use more of this module
-#[path = "../../../data-server/tests/data_server/fake.rs"]
+#[path = "../../../data-server/tests/data_server/fake_node.rs"]
 mod fake;
 #[allow(dead_code)] // the system tests use more of this module
 #[path = "../../../../tests/tests/system/support/recorder.rs"]

@@ -5,7 +5,7 @@ use crate::boot::disk::Disk;
 use crate::boot::guest::Guest;
 use crate::boot::packages::{base, well};
 use crate::boot::shell::Shell;
-use crate::boot::wire::Wire;
+use crate::boot::switch::Wire;
 use crate::boot::{BOOT, SOON, machine, said, send};
 use crate::support::root;
 use serde_json::json;

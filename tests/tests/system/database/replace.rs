@@ -1,7 +1,7 @@
 //! Replacing a dead node with a new machine.
 
 use super::dev;
-use super::survivor::{all_work, join_anew};
+use super::quorum_loss::{all_work, join_anew};
 use super::world::{HEALED, World};
 use serde_json::Value;
 use std::time::{Duration, Instant};

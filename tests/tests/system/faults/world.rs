@@ -1,12 +1,12 @@
 //! Test harness: three nodes in network namespaces on one bridge, and a development cluster's MariaDB on a
 //! Unix socket.
 
-mod addresses;
-mod asking;
 mod clock;
-mod database;
+mod external_database;
 mod links;
-mod own_database;
+mod managed_database;
+mod status;
+mod virtual_ip;
 
 use elpis_node_api::{Method, Role};
 use serde_json::{Value, json};

@@ -22,8 +22,8 @@ pub(super) fn is(group: &Group, head: Option<&Report>, current: &BTreeMap<NodeId
 
 #[cfg(test)]
 mod tests {
-    use crate::database::plan::world::World;
-    use crate::database::room::Room::Enough;
+    use crate::database::disk_space::Room::Enough;
+    use crate::database::plan::test_cluster::World;
 
     #[test]
     fn a_primary_that_none_of_two_gets_to_is_replaced() {

@@ -1,8 +1,8 @@
 //! Chooses a successor for a primary whose node should no longer hold a copy of the database. Pure.
 
 use super::{Report, disk};
+use crate::database::disk_space::Room;
 use crate::database::group::Group;
-use crate::database::room::Room;
 use elpis_node_api::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +22,9 @@ pub(super) fn heir(
 
 #[cfg(test)]
 mod tests {
+    use crate::database::disk_space::Room::Enough;
     use crate::database::plan::Order;
-    use crate::database::plan::world::World;
-    use crate::database::room::Room::Enough;
+    use crate::database::plan::test_cluster::World;
 
     #[test]
     fn a_copy_leaves_the_ack_set_first_and_a_primary_hands_over() {

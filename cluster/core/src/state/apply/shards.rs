@@ -48,7 +48,7 @@ impl ClusterState {
             shards,
             |_, shard, epoch| shard.named == epoch && shard.to.is_some(),
             |shard, _| {
-                if crate::planted::on("release-taken-back") {
+                if crate::mutants::on("release-taken-back") {
                     shard.to = None;
                     shard.named -= 1;
                 } else {

@@ -2,8 +2,8 @@
 //! primary changes.
 
 use super::NEWEST;
+use crate::node_status::{Copy, Database, Disk, Moved, Node, Status, Waits};
 use crate::pages::{mark_as, time_as, when};
-use crate::status::{Copy, Database, Disk, Moved, Node, Status, Waits};
 use maud::{Markup, html};
 
 /// Renders the database status in the page's summary, as one short statement that an on-call operator can
@@ -119,7 +119,7 @@ pub(super) fn moves(status: &Status, now: i64) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::Position;
+    use crate::node_status::Position;
 
     #[test]
     fn what_is_wrong_is_said() {

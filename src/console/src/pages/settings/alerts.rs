@@ -6,9 +6,9 @@ use crate::api::alerts::set_up;
 use crate::api::commands::{self, AlertCommand};
 use crate::api::problems::local_offset_s;
 use crate::app::App;
-use crate::asked::Query;
 use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, done, encoded, form, mark_as, short, time_as};
+use crate::pages::{Oops, encoded, flash, form, mark_as, short, time_as};
+use crate::query::Query;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::Wanted;
@@ -168,7 +168,7 @@ pub(crate) async fn submit(
 ) -> Result<Response, Oops> {
     let (wanted, _) = form::changed(&typed);
     Ok(match view.caller.order(&app, &SetDelivery(wanted.clone())).await {
-        Ok(done) => done::settled("/settings/alerts", &done),
+        Ok(done) => flash::settled("/settings/alerts", &done),
         Err(refused) => (refused.status, sheet(&view, &app, &wanted, &refused.text).await?).into_response(),
     })
 }
@@ -182,7 +182,7 @@ pub(crate) async fn setup(
     typed.remove("csrf");
     view.caller.order(&app, &set_up(typed)).await?;
     view.caller.order(&app, &TestWays { way: String::new(), now_ms: app.now_ms() }).await?;
-    Ok(done::with("/messages", "tested"))
+    Ok(flash::with("/messages", "tested"))
 }
 
 #[derive(Default, Deserialize)]
@@ -302,24 +302,24 @@ async fn save(kind: Kind, view: &View, app: &App, typed: Wanted) -> Result<Respo
         (Kind::Way, Some("delete")) => caller.remove(app, &DeleteWay(name.clone())).await.map(|()| "deleted"),
         (Kind::Way, Some("test")) => {
             caller.order(app, &TestWays { way: name, now_ms: app.now_ms() }).await?;
-            return Ok(done::with("/messages", "tested"));
+            return Ok(flash::with("/messages", "tested"));
         }
         (Kind::Compound, _) => {
             caller.order(app, &PutCompound { name: name.clone(), wanted }).await.map(|_| "saved")
         }
         (Kind::Rule, _) => {
             match crate::api::alerts::save_rule(caller, app, &PutRule { name: name.clone(), wanted }).await {
-                Ok(saved) => return Ok(done::saved(view, "/settings/alerts", saved.summary())),
+                Ok(saved) => return Ok(flash::saved(view, "/settings/alerts", saved.summary())),
                 Err(refused) => Err(refused),
             }
         }
         (Kind::Way, _) => match caller.order(app, &PutWay { name: name.clone(), wanted }).await {
-            Ok(saved) => return Ok(done::saved(view, "/settings/alerts", saved.summary())),
+            Ok(saved) => return Ok(flash::saved(view, "/settings/alerts", saved.summary())),
             Err(refused) => Err(refused),
         },
     };
     Ok(match ordered {
-        Ok(said) => done::with("/settings/alerts", said),
+        Ok(said) => flash::with("/settings/alerts", said),
         Err(refused) => {
             let form = form_of(kind, view, app, &typed, (&name, &refused.text)).await?;
             (refused.status, form).into_response()

@@ -2,9 +2,9 @@
 
 use super::crumbs;
 use crate::app::App;
-use crate::asked::Query;
 use crate::pages::layout::{Live, View};
 use crate::pages::{Oops, time_as};
+use crate::query::Query;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_store::{AuditFilter, AuditRow};

@@ -2,10 +2,10 @@
 
 use super::crumbs;
 use crate::access::Filled;
-use crate::api::general::order;
+use crate::api::settings::order;
 use crate::app::App;
 use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, backups, done, form};
+use crate::pages::{Oops, backups, flash, form};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::Wanted;
@@ -39,7 +39,7 @@ pub(crate) async fn submit(
     let (wanted, stands) = form::changed(&typed);
     let change = Change { wanted: wanted.clone(), stands, ..Change::default() };
     Ok(match order(&view.caller, &app, change).await {
-        Ok(done) => done::settled("/settings/general", &done),
+        Ok(done) => flash::settled("/settings/general", &done),
         Err(refused) => (refused.status, sheet(&view, &app, &wanted, &refused.text).await?).into_response(),
     })
 }

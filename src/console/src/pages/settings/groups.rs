@@ -4,7 +4,7 @@ use super::{crumbs, wrong};
 use crate::access::Filled;
 use crate::app::App;
 use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, done};
+use crate::pages::{Oops, flash};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::Wanted;
@@ -88,7 +88,7 @@ pub(crate) async fn submit(
         }
     };
     Ok(match ordered {
-        Ok(said) => done::with("/settings/groups", said),
+        Ok(said) => flash::with("/settings/groups", said),
         Err(refused) => {
             let page = page(&view, &view.caller.store(&app)?, &typed, &refused.text).await?;
             (refused.status, page).into_response()

@@ -6,7 +6,7 @@ use crate::access::sign_in::Nothing;
 use crate::api::history::{Meant, end, name, standing};
 use crate::app::App;
 use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, done, form, restore, time_as};
+use crate::pages::{Oops, flash, form, restore, time_as};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::Wanted;
@@ -113,7 +113,7 @@ pub(crate) async fn submit(
     let same_host = typed.contains_key(SAME_HOST);
     let meant = Meant { same_host, ..Meant::default() };
     Ok(match name(&view.caller, &app, &wanted, meant).await {
-        Ok(done) => done::settled("/settings/history", &done),
+        Ok(done) => flash::settled("/settings/history", &done),
         Err(refused) => {
             if same_host {
                 wanted.insert(SAME_HOST.to_owned(), "yes".to_owned());
@@ -129,7 +129,7 @@ pub(crate) async fn off(
     _: Filled<Nothing>,
 ) -> Result<Response, Oops> {
     Ok(match end(&view.caller, &app, false).await {
-        Ok(_) => done::with("/settings/history", "saved"),
+        Ok(_) => flash::with("/settings/history", "saved"),
         Err(refused) => {
             (refused.status, sheet(&view, &app, &Wanted::new(), &refused.text).await?).into_response()
         }
@@ -141,5 +141,5 @@ pub(crate) async fn release_hold(
     State(app): State<Arc<App>>,
     _: Filled<Nothing>,
 ) -> Result<Response, Oops> {
-    Ok(done::settled("/settings/history", &view.caller.order(&app, &ReleaseRetentionHold).await?))
+    Ok(flash::settled("/settings/history", &view.caller.order(&app, &ReleaseRetentionHold).await?))
 }

@@ -5,9 +5,9 @@ use crate::access::Filled;
 use crate::access::sessions::role;
 use crate::api::users;
 use crate::app::App;
+use crate::error::Refused;
 use crate::pages::layout::{Live, View};
-use crate::pages::{Oops, done, when};
-use crate::refusal::Refused;
+use crate::pages::{Oops, flash, when};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::{Role, Wanted};
@@ -90,7 +90,7 @@ pub(crate) async fn submit(
     let store = view.caller.store(&app)?;
     Ok(match ordered {
         Ok((_, Some(made))) => page(&view, &store, &Wanted::new(), Some((&name, &made)), "").await?,
-        Ok((said, None)) => done::with("/settings/users", said),
+        Ok((said, None)) => flash::with("/settings/users", said),
         Err(refused) => {
             (refused.status, page(&view, &store, &typed, None, &refused.text).await?).into_response()
         }

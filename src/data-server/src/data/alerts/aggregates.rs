@@ -2,9 +2,9 @@
 //! committed.
 
 use super::{Alerts, Moment};
+use crate::agent_cache::Roster;
+use crate::batch::Pack;
 use crate::data::reports::trouble;
-use crate::pack::Pack;
-use crate::roster::Roster;
 use elpis_monitor::alert::{AggregateRequest, AlertKey, Cause};
 use std::collections::{HashMap, VecDeque};
 

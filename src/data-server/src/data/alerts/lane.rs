@@ -1,8 +1,8 @@
 //! The part of a lane's loop that evaluates alerts without a sample.
 
 use super::AggregateResult;
-use crate::data::attend::checks_of;
 use crate::data::lane::Lane;
+use crate::data::subscriptions::checks_of;
 use elpis_monitor::alert::Alerting;
 use elpis_monitor::{Context, Settings};
 use std::time::Duration;

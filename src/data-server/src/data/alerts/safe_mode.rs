@@ -1,8 +1,8 @@
 //! Pauses an agent's modules when its safe-mode module becomes critical, and resumes them when it recovers.
 
 use super::Alerts;
-use crate::pack::Pack;
-use crate::roster::HeldAgent;
+use crate::agent_cache::HeldAgent;
+use crate::batch::Pack;
 use elpis_monitor::{Status, interval_of, safe_mode};
 
 impl Alerts {

@@ -2,8 +2,8 @@
 
 use super::super::layout::Layout;
 use super::super::{control, process};
-use crate::find::Cluster;
-use crate::operate::status::when;
+use crate::commands::status::when;
+use crate::locate::Cluster;
 use crate::output;
 use anyhow::{Context, Result, bail, ensure};
 use elpis_node_api::Method;

@@ -2,7 +2,7 @@
 
 use crate::{SmtpSettings, http};
 use elpis_monitor::channel::parse_url;
-use elpis_monitor::words::short;
+use elpis_monitor::format::short;
 use elpis_tls::outbound::Outbound;
 use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;

@@ -6,8 +6,8 @@
 use super::report::{Report, boolean, capped, numeric, tenths};
 use super::status::{ClusterStatus, Disk, Node};
 use elpis_monitor::Status;
+use elpis_monitor::format::size;
 use elpis_monitor::self_monitoring::{Definition, Observation, node_module};
-use elpis_monitor::words::size;
 use elpis_node_api::{Role, ServiceMetrics};
 use std::collections::{BTreeMap, VecDeque};
 

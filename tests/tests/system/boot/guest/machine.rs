@@ -2,8 +2,8 @@
 
 use super::{Firmware, Guest, Place, built, free_port};
 use crate::boot::disk::Disk;
-use crate::boot::enrol;
 use crate::boot::logs::LogServer;
+use crate::boot::secure_boot;
 use crate::boot::tpm::Tpm;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -139,7 +139,7 @@ impl Guest {
                 Firmware::Secure { ours: true } => {
                     let certificate =
                         std::fs::read(built("secure-boot.cer")).expect("make iso-test creates it");
-                    enrol::variables(&blank, &certificate, Path::new(&variables));
+                    secure_boot::variables(&blank, &certificate, Path::new(&variables));
                     Ok(0)
                 }
                 // A publicly known test key.

@@ -1,5 +1,5 @@
 use super::*;
-use crate::database::plan::world::World;
+use crate::database::plan::test_cluster::World;
 use crate::database::{Entry, Order};
 use std::collections::BTreeSet;
 

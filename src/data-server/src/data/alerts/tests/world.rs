@@ -1,9 +1,9 @@
 //! A lane's alerting with a simulated database and clock.
 
+use crate::agent_cache::Roster;
+use crate::batch::Pack;
 use crate::data::alerts::Alerts;
-use crate::pack::Pack;
-use crate::roster::Roster;
-use crate::unknown::Rounds;
+use crate::unknown_detection::Rounds;
 use elpis_monitor::alert::*;
 use elpis_monitor::*;
 use elpis_store::{LoadedAgent, Message, Writer};

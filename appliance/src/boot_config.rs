@@ -1,0 +1,525 @@
+//! Boot configuration: the `elpis.*` options of the kernel command line. The same options can come from a
+//! file on a USB drive, and from the `answers` file on the state disk, which the installer and the status
+//! screen write.
+
+use crate::encryption::Unlock;
+use crate::identity::is_name;
+use crate::install_target::{Choice, choice_of};
+use elpis_node_api::Chosen;
+use std::net::{IpAddr, Ipv4Addr};
+
+mod servers;
+mod ssh;
+pub use servers::{LogServer, TimeServer, time_sources};
+pub use ssh::{SshKey, authorized_keys};
+
+/// Boot configuration of the machine. Every option is optional, so the first boot never prompts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Answers {
+    /// `elpis.name=`: the node name.
+    pub name: Option<String>,
+    /// `elpis.address=10.0.0.1/24`: static address of the first wired interface, instead of DHCP; `dhcp`
+    /// reverts to DHCP. `elpis.gateway=10.0.0.254` sets the gateway, which is needed to reach other networks,
+    /// and `elpis.dns=10.0.0.53,10.0.0.54` the DNS servers.
+    pub address: Option<Address>,
+    /// `elpis.timezone=Europe/Berlin`: time zone for agents' local timestamps and for cron expressions.
+    /// Defaults to UTC.
+    pub timezone: Option<String>,
+    /// `elpis.plain=10.0.0.0/8,…`: networks from which agents may connect without TLS; `none` clears the
+    /// list.
+    pub plain: Option<String>,
+    /// `elpis.ntp=10.0.0.1,nts:time.example.org`: NTP servers to use instead of Debian's pool. The `nts:`
+    /// prefix requires authenticated responses; `none` reverts to Debian's pool.
+    pub ntp: Vec<TimeServer>,
+    /// `elpis.logs=HOST:PORT` or `elpis.logs=HOST:PORT,SHA256`: log server to which the journal is forwarded;
+    /// `none` disables forwarding.
+    pub logs: Option<LogServer>,
+    /// `elpis.updates=https://HOST/elpis.iso`: URL from which a newer image is downloaded when an operator
+    /// requests an update; `none` clears the URL.
+    pub updates: Option<String>,
+    /// `elpis.ssh=KEY,…`: public keys that may log in as root over SSH. Without keys, SSH is disabled. The
+    /// keys are stored in a file that root owns, never in the `answers` file, which the node daemon owns.
+    pub ssh: Vec<SshKey>,
+    /// `elpis.join=HOST:PORT` and `elpis.words=a-b-c-d-e-f`: the cluster to join. Without these options, the
+    /// node forms its own cluster.
+    pub join: Option<Join>,
+    /// `elpis.roles=data-server,console`: roles that the node requests when it becomes a member; `all` is the
+    /// default. Later role changes in the cluster take precedence.
+    pub roles: Option<Chosen>,
+    /// `elpis.install=vda`, `elpis.install=vda,erase` or `elpis.install=auto`: the disk to install on. The
+    /// machine powers off afterwards. Adding `elpis.encrypt=tpm` encrypts the state on the disk.
+    /// `elpis.encrypt=passphrase` needs interactive input, so the screen explains how to enter the
+    /// passphrase.
+    pub install: Option<Choice>,
+}
+
+/// Static network configuration of this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Address {
+    pub ip: Ipv4Addr,
+    /// Prefix length, 1 to 30.
+    pub prefix: u8,
+    pub gateway: Option<Ipv4Addr>,
+    /// DNS servers. Resolvers use at most three.
+    pub dns: [Option<IpAddr>; 3],
+}
+
+impl Address {
+    /// Returns the systemd-networkd configuration for the named interface.
+    #[must_use]
+    pub fn network_file(&self, card: &str) -> String {
+        let gateway = self.gateway.map(|gateway| format!("Gateway={gateway}\n")).unwrap_or_default();
+        let dns: String = self.dns.iter().flatten().map(|server| format!("DNS={server}\n")).collect();
+        format!(
+            "[Match]\nName={card}\n\n[Network]\nAddress={}/{}\n{gateway}{dns}LinkLocalAddressing=ipv6\n",
+            self.ip, self.prefix
+        )
+    }
+}
+
+/// A cluster to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Join {
+    /// Host and port of a cluster member.
+    pub address: String,
+    /// The join code: six words, separated by spaces.
+    pub words: String,
+}
+
+const KNOWN: [&str; 15] = [
+    "elpis.name",
+    "elpis.address",
+    "elpis.gateway",
+    "elpis.dns",
+    "elpis.timezone",
+    "elpis.plain",
+    "elpis.ntp",
+    "elpis.logs",
+    "elpis.updates",
+    "elpis.ssh",
+    "elpis.join",
+    "elpis.words",
+    "elpis.roles",
+    "elpis.install",
+    "elpis.encrypt",
+];
+/// Maximum size of a user-supplied configuration file, in bytes.
+pub const FILE_MOST: usize = 16 << 10;
+/// Options that the initrd and the kernel consume, and that are ignored here.
+const OTHERS: [&str; 4] = ["elpis.roothash", "elpis.offset", "elpis.from", "elpis.test"];
+
+/// An unvalidated option with its source location, which is used as the prefix of error messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Said {
+    place: String,
+    key: String,
+    value: String,
+}
+
+/// Extracts the `elpis.*` options from a kernel command line, or from a file in the same format.
+#[must_use]
+pub fn on_line(text: &str) -> Vec<Said> {
+    let options = text.split_whitespace().filter(|option| option.starts_with("elpis."));
+    let said = |option: &str| {
+        let (key, value) = option.split_once('=').unwrap_or((option, ""));
+        Said { place: String::new(), key: key.to_owned(), value: value.to_owned() }
+    };
+    options.map(said).collect()
+}
+
+/// Extracts the options from the user-written file called `name`, which has one option per line, such as
+/// `name = north`. The `elpis.` prefix is optional, and `#` starts a comment.
+///
+/// # Errors
+/// If the file is too large or is not UTF-8.
+pub fn in_file(name: &str, bytes: &[u8]) -> Result<Vec<Said>, String> {
+    if bytes.len() > FILE_MOST {
+        return Err(format!("{name} is larger than {FILE_MOST} bytes and was ignored"));
+    }
+    let text = std::str::from_utf8(bytes)
+        .map_err(|_| format!("{name} is not UTF-8 text and was ignored: save it as UTF-8"))?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let lines = (1..).zip(text.lines().map(str::trim));
+    let said = |(number, line): (usize, &str)| {
+        let (key, value) = line.split_once('=').unwrap_or((line, ""));
+        let key = key.trim();
+        let key = key.strip_prefix("elpis.").unwrap_or(key);
+        let words: Vec<&str> = value.split_whitespace().collect();
+        let value = match key {
+            "words" => words.join("-"),
+            "plain" | "ntp" | "logs" | "dns" | "roles" => {
+                words.join(" ").replace(", ", ",").replace(" ,", ",")
+            }
+            _ => words.join(" "),
+        };
+        Said { place: format!("{name}, line {number}: "), key: format!("elpis.{key}"), value }
+    };
+    Ok(lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(said).collect())
+}
+
+impl Answers {
+    /// Parses a kernel command line. Invalid options are skipped and returned as error messages.
+    #[must_use]
+    pub fn parse(line: &str) -> (Answers, Vec<String>) {
+        Answers::read(&on_line(line))
+    }
+
+    /// Builds the configuration from options. If an option is repeated, the last one wins. Invalid options
+    /// are skipped and returned as error messages.
+    #[must_use]
+    pub fn read(said: &[Said]) -> (Answers, Vec<String>) {
+        let (mut answers, mut wrong) = (Answers::default(), Vec::new());
+        let (mut address, mut words, mut gateway, mut dns) = (None, None, None, None);
+        let (mut encrypt, mut unclear) = (None, false);
+        for Said { place, key, value } in said {
+            let value = value.as_str();
+            let before = wrong.len();
+            match key.as_str() {
+                "elpis.name" if is_name(value) => answers.name = Some(value.to_owned()),
+                "elpis.name" => wrong.push(format!(
+                    "elpis.name={value}: a name may contain only lowercase letters, digits and \
+                     hyphens; using a generated name"
+                )),
+                "elpis.join"
+                    if value.rsplit_once(':').is_some_and(|(host, port)| {
+                        !host.is_empty()
+                            && !host.contains(char::is_whitespace)
+                            && port.parse::<u16>().is_ok_and(|port| port > 0)
+                    }) =>
+                {
+                    address = Some(value.to_owned());
+                }
+                "elpis.join" => {
+                    wrong.push(format!("elpis.join={value}: expected HOST:PORT of a cluster member"))
+                }
+                "elpis.address" if value == "dhcp" => (answers.address, gateway, dns) = (None, None, None),
+                "elpis.address" => match of_machine(value) {
+                    Some(address) => answers.address = Some(address),
+                    None => wrong.push(format!(
+                        "elpis.address={value}: expected an IP address with prefix length, such as \
+                         10.0.0.1/24; using DHCP"
+                    )),
+                },
+                "elpis.gateway" => match value.parse() {
+                    Ok(ip) => gateway = Some(ip),
+                    Err(_) => wrong.push(format!("elpis.gateway={value}: expected an IPv4 address")),
+                },
+                "elpis.dns" => match name_servers(value) {
+                    Some(servers) => dns = Some(servers),
+                    None => wrong.push(format!(
+                        "elpis.dns={value}: expected up to three IP addresses, such as \
+                         10.0.0.53,10.0.0.54"
+                    )),
+                },
+                "elpis.timezone" if value == "UTC" => answers.timezone = None,
+                "elpis.timezone" if is_zone(value) => answers.timezone = Some(value.to_owned()),
+                "elpis.timezone" => wrong.push(format!(
+                    "elpis.timezone={value}: expected a time zone name, such as Europe/Berlin; using \
+                     UTC"
+                )),
+                "elpis.plain" if value == "none" => answers.plain = None,
+                "elpis.plain" if value.split(',').all(|part| network(part).is_some()) => {
+                    answers.plain = Some(value.to_owned())
+                }
+                "elpis.plain" => {
+                    wrong.push(format!(
+                        "elpis.plain={value}: expected a list of networks, such as \
+                     10.0.0.0/8,192.168.1.0/24"
+                    ));
+                }
+                "elpis.ntp" if value == "none" => answers.ntp = Vec::new(),
+                "elpis.ntp" => match TimeServer::list(value) {
+                    Some(servers) => answers.ntp = servers,
+                    None => wrong.push(format!(
+                        "elpis.ntp={value}: expected names or IP addresses of up to {} servers, such \
+                         as 10.0.0.1,nts:time.example.org; using Debian's pool",
+                        TimeServer::MOST
+                    )),
+                },
+                "elpis.logs" if value == "none" => answers.logs = None,
+                "elpis.logs" => match value.parse() {
+                    Ok(server) => answers.logs = Some(server),
+                    Err(why) => wrong.push(format!("elpis.logs={value}: {why}")),
+                },
+                "elpis.updates" if value == "none" => answers.updates = None,
+                "elpis.updates" if servers::is_place(value) => answers.updates = Some(value.to_owned()),
+                "elpis.updates" => wrong.push(format!(
+                    "elpis.updates={value}: expected an image URL without a user name or password, \
+                     such as https://HOST/elpis.iso"
+                )),
+                "elpis.ssh" => match SshKey::list(value) {
+                    Ok(keys) => answers.ssh = keys,
+                    Err(why) => wrong.push(format!("elpis.ssh: {why}")),
+                },
+                "elpis.roles" => match value.parse::<Chosen>() {
+                    Ok(chosen) => answers.roles = Some(chosen).filter(|chosen| !chosen.is_all()),
+                    Err(why) => wrong.push(format!("elpis.roles={value}: {why}; using all roles")),
+                },
+                "elpis.install" => match choice_of(&value.replace(',', " ")) {
+                    Ok(choice) => answers.install = Some(choice),
+                    Err(_) => wrong.push(format!(
+                        "elpis.install={value}: expected a disk, such as vda or vda,erase, or auto"
+                    )),
+                },
+                "elpis.encrypt" if value == "tpm" => encrypt = Some(Unlock::Tpm),
+                "elpis.encrypt" if value == "passphrase" => encrypt = Some(Unlock::Passphrase),
+                "elpis.encrypt" => {
+                    unclear = true;
+                    wrong.push(format!(
+                        "elpis.encrypt={value}: expected tpm or passphrase; installation skipped"
+                    ));
+                }
+                "elpis.words" => words = Some(value.replace(['-', '_', ','], " ")),
+                other if OTHERS.contains(&other) => {}
+                other => wrong.push(format!("{other}: unknown option; valid: {}", KNOWN.join(", "))),
+            }
+            wrong[before..].iter_mut().for_each(|text| text.insert_str(0, place));
+        }
+        match (&mut answers.address, gateway) {
+            (Some(address), gateway) => (address.gateway, address.dns) = (gateway, dns.unwrap_or_default()),
+            (None, Some(_)) => {
+                wrong.push("elpis.gateway without elpis.address: DHCP provides the gateway".to_owned());
+            }
+            (None, None) => {}
+        }
+        if dns.is_some() && answers.address.is_none() {
+            wrong.push("elpis.dns without elpis.address: DHCP provides the DNS servers".to_owned());
+        }
+        match (&mut answers.install, encrypt) {
+            // Never install unencrypted if encryption was requested with an invalid value.
+            (install, _) if unclear => *install = None,
+            (Some(install), Some(by)) => install.encrypt = Some(by),
+            (None, Some(_)) => {
+                wrong.push(
+                    "elpis.encrypt without elpis.install: encryption can only be enabled during \
+                 installation"
+                        .to_owned(),
+                );
+            }
+            (_, None) => {}
+        }
+        match (address, words) {
+            (Some(address), Some(words)) => answers.join = Some(Join { address, words }),
+            (Some(_), None) => {
+                wrong.push("elpis.join without elpis.words: both are required to join a cluster".to_owned());
+            }
+            (None, Some(_)) => {
+                wrong.push("elpis.words without elpis.join: both are required to join a cluster".to_owned());
+            }
+            (None, None) => {}
+        }
+        (answers, wrong)
+    }
+
+    /// Formats the configuration as options, one per line, for the `answers` file. The install target and the
+    /// SSH keys are omitted.
+    #[must_use]
+    pub fn options(&self) -> String {
+        let mut lines = Vec::new();
+        if let Some(name) = &self.name {
+            lines.push(format!("elpis.name={name}"));
+        }
+        if let Some(address) = &self.address {
+            lines.push(format!("elpis.address={}/{}", address.ip, address.prefix));
+            lines.extend(address.gateway.map(|gateway| format!("elpis.gateway={gateway}")));
+            let dns: Vec<String> = address.dns.iter().flatten().map(IpAddr::to_string).collect();
+            if !dns.is_empty() {
+                lines.push(format!("elpis.dns={}", dns.join(",")));
+            }
+        }
+        lines.extend(self.timezone.as_ref().map(|zone| format!("elpis.timezone={zone}")));
+        if let Some(plain) = &self.plain {
+            lines.push(format!("elpis.plain={plain}"));
+        }
+        if !self.ntp.is_empty() {
+            let servers: Vec<String> = self.ntp.iter().map(TimeServer::option).collect();
+            lines.push(format!("elpis.ntp={}", servers.join(",")));
+        }
+        lines.extend(self.logs.as_ref().map(|server| format!("elpis.logs={server}")));
+        lines.extend(self.updates.as_ref().map(|place| format!("elpis.updates={place}")));
+        lines.extend(self.roles.as_ref().map(|roles| format!("elpis.roles={roles}")));
+        if let Some(join) = &self.join {
+            lines.push(format!("elpis.join={}", join.address));
+            lines.push(format!("elpis.words={}", join.words.replace(' ', "-")));
+        }
+        lines.into_iter().map(|line| line + "\n").collect()
+    }
+}
+
+/// Parses a network in CIDR notation, such as `10.0.0.0/8`.
+#[must_use]
+pub fn network(text: &str) -> Option<(IpAddr, u8)> {
+    let (address, bits) = text.split_once('/')?;
+    let (address, bits): (IpAddr, u8) = (address.parse().ok()?, bits.parse().ok()?);
+    let most = if address.is_ipv4() { 32 } else { 128 };
+    (bits <= most).then_some((address, bits))
+}
+
+fn name_servers(text: &str) -> Option<[Option<IpAddr>; 3]> {
+    let mut servers = [None; 3];
+    for (n, one) in text.split(',').enumerate() {
+        *servers.get_mut(n)? = Some(one.parse().ok()?);
+    }
+    Some(servers)
+}
+
+/// Returns whether `text` has the syntax of a tz database name. Does not check that the zone is installed.
+fn is_zone(text: &str) -> bool {
+    let part = |part: &str| {
+        part.starts_with(|c: char| c.is_ascii_uppercase())
+            && part.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '+'))
+    };
+    text.len() <= 60 && text.split('/').all(part)
+}
+
+fn of_machine(text: &str) -> Option<Address> {
+    let (ip, prefix) = text.split_once('/')?;
+    let (ip, prefix): (Ipv4Addr, u8) = (ip.parse().ok()?, prefix.parse().ok()?);
+    let usable = !ip.is_loopback() && !ip.is_multicast() && !ip.is_unspecified() && !ip.is_broadcast();
+    ((1..=30).contains(&prefix) && usable).then_some(Address { ip, prefix, gateway: None, dns: [None; 3] })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_what_is_meant_for_it() {
+        let line = "console=ttyS0 elpis.roothash=ab12 elpis.name=north elpis.join=10.0.0.1:7946 \
+                    elpis.words=a-b-c-d-e-f quiet";
+        let (answers, wrong) = Answers::parse(line);
+        assert!(wrong.is_empty(), "{wrong:?}");
+        assert_eq!(answers.name.as_deref(), Some("north"));
+        let join = answers.join.unwrap_or_else(|| panic!("the join target is missing"));
+        assert_eq!((join.address.as_str(), join.words.as_str()), ("10.0.0.1:7946", "a b c d e f"));
+        assert_eq!(Answers::parse("quiet"), (Answers::default(), Vec::new()));
+    }
+
+    #[test]
+    fn what_is_written_is_read_again() {
+        let line = "elpis.name=north elpis.address=10.9.0.1/24 elpis.gateway=10.9.0.254 elpis.dns=10.9.0.53,fd00::53 \
+                    elpis.timezone=Europe/Berlin elpis.plain=10.0.0.0/8 elpis.roles=console,data-server \
+                    elpis.ntp=10.0.0.1,nts:time.example.org elpis.logs=log.example.org:6514 elpis.join=10.0.0.1:7946 elpis.words=a-b-c-d-e-f elpis.from=disk";
+        let (answers, wrong) = Answers::parse(line);
+        assert!(wrong.is_empty(), "{wrong:?}");
+        assert_eq!(Answers::parse(&answers.options()), (answers.clone(), Vec::new()));
+        let (again, _) = Answers::parse(&format!("{line} elpis.install=vda,erase"));
+        assert_eq!(again.install, Some(Choice { disk: "vda".into(), erase: true, encrypt: None }));
+        assert_eq!(again.options(), answers.options(), "the install target is not persisted");
+        let (later, _) = Answers::parse(&format!("{line}\nelpis.name=south\n"));
+        assert_eq!(later.name.as_deref(), Some("south"), "the last option wins");
+    }
+
+    #[test]
+    fn roles_are_chosen_and_given_back() {
+        let roles = |text: &str| Answers::read(&in_file("elpis.txt", text.as_bytes()).unwrap());
+        let (answers, wrong) = roles("roles = data-server, console");
+        assert_eq!((answers.options().as_str(), wrong), ("elpis.roles=data-server,console\n", vec![]));
+        assert_eq!(roles("roles=none").0.options(), "elpis.roles=none\n");
+        assert_eq!(roles("roles=no-database").0.options(), "elpis.roles=all,no-database\n");
+        assert_eq!(roles("roles=none\nroles=all").0, Answers::default());
+        let (answers, wrong) = roles("roles=web");
+        assert_eq!(answers.roles, None);
+        assert!(wrong[0].starts_with("elpis.txt, line 1: elpis.roles=web: \"web\" is no role"), "{wrong:?}");
+    }
+
+    #[test]
+    fn a_disk_is_encrypted_where_that_is_said() {
+        for (line, by) in [
+            ("elpis.install=auto", None),
+            ("elpis.encrypt=tpm elpis.install=auto", Some(Unlock::Tpm)),
+            ("elpis.install=auto elpis.encrypt=passphrase", Some(Unlock::Passphrase)),
+        ] {
+            let (answers, wrong) = Answers::parse(line);
+            assert!(wrong.is_empty(), "{wrong:?}");
+            assert_eq!(answers.install.map(|choice| choice.encrypt), Some(by), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_person_writes_a_file() {
+        let file = b"\xef\xbb\xbf# north\r\nname = north\r\n\r\nelpis.address=10.9.0.1/24\r\ncolour = blue\r\n\
+                     words = a b c d e f\r\njoin=10.0.0.1:7946\nplain = 10.0.0.0/8, 192.168.0.0/16\nntp=here there\nname";
+        let said = in_file("elpis.txt", file).unwrap();
+        let (answers, wrong) = Answers::read(&said);
+        let known = KNOWN.join(", ");
+        assert_eq!(wrong.len(), 3, "{wrong:?}");
+        assert_eq!(wrong[0], format!("elpis.txt, line 5: elpis.colour: unknown option; valid: {known}"));
+        assert!(wrong[1].starts_with("elpis.txt, line 9: elpis.ntp=here there: "), "{wrong:?}");
+        assert!(wrong[2].starts_with("elpis.txt, line 10: elpis.name=: a name"), "{wrong:?}");
+        assert_eq!(answers.name.as_deref(), Some("north"));
+        assert_eq!(answers.join.map(|join| join.words).as_deref(), Some("a b c d e f"));
+        assert_eq!(answers.plain.as_deref(), Some("10.0.0.0/8,192.168.0.0/16"));
+        assert!(answers.address.is_some() && answers.ntp.is_empty());
+        let back = on_line(
+            "elpis.gateway=10.9.0.254 elpis.address=dhcp elpis.plain=none elpis.ntp=a elpis.ntp=none",
+        );
+        let (taken_back, wrong) = Answers::read(&[said.clone(), back].concat());
+        assert_eq!(
+            (wrong.len(), taken_back.address, taken_back.plain, taken_back.ntp),
+            (3, None, None, vec![])
+        );
+        let all = [said, on_line("elpis.name=south quiet")].concat();
+        assert_eq!(Answers::read(&all).0.name.as_deref(), Some("south"), "the last option wins");
+        assert!(in_file("elpis.txt", &[0xff, 0xfe, b'n', 0]).unwrap_err().contains("UTF-8"));
+        assert!(in_file("elpis.txt", &[b'#'; FILE_MOST + 1]).unwrap_err().contains("larger"));
+        assert_eq!(in_file("elpis.txt", b""), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn an_address_becomes_settings_of_the_network() {
+        let (answers, wrong) =
+            Answers::parse("elpis.address=10.9.0.1/24 elpis.gateway=10.9.0.254 elpis.dns=10.9.0.53");
+        assert!(wrong.is_empty(), "{wrong:?}");
+        let file = answers.address.map(|address| address.network_file("enp0s2")).unwrap_or_default();
+        assert!(file.contains("Name=enp0s2\n") && file.contains("Address=10.9.0.1/24\n"), "{file}");
+        assert!(file.contains("DNS=10.9.0.53\n"), "{file}");
+        assert!(file.contains("Gateway=10.9.0.254\n") && !file.contains("DHCP"), "{file}");
+    }
+
+    #[test]
+    fn time_servers_become_sources() {
+        let (answers, wrong) = Answers::parse("elpis.ntp=10.0.0.1,nts:time.example.org,fd00::1");
+        assert!(wrong.is_empty(), "{wrong:?}");
+        assert_eq!(
+            time_sources(&answers.ntp),
+            "server 10.0.0.1 iburst\nserver time.example.org iburst nts\nserver fd00::1 iburst\n"
+        );
+        assert!(time_sources(&[]).starts_with("pool "));
+    }
+
+    #[test]
+    fn mistakes_are_said() {
+        for (line, why) in [
+            ("elpis.name=No", "lowercase letters"),
+            ("elpis.join=10.0.0.1", "HOST:PORT"),
+            ("elpis.join=10.0.0.1:0 elpis.words=a", "HOST:PORT"),
+            ("elpis.join=10.0.0.1:1", "without elpis.words"),
+            ("elpis.words=a", "without elpis.join"),
+            ("elpis.address=10.0.0.1", "prefix length"),
+            ("elpis.address=127.0.0.1/8", "prefix length"),
+            ("elpis.address=10.0.0.1/33", "prefix length"),
+            ("elpis.gateway=here", "IPv4 address"),
+            ("elpis.dns=here", "up to three IP addresses"),
+            ("elpis.dns=10.0.0.1", "without elpis.address"),
+            ("elpis.timezone=../../etc/passwd", "a time zone name"),
+            ("elpis.plain=10.0.0.0", "a list of networks"),
+            ("elpis.plain=10.0.0.0/33", "a list of networks"),
+            ("elpis.plain=10.0.0.0/8,", "a list of networks"),
+            ("elpis.ntp=", "up to 8 servers"),
+            ("elpis.ntp=a,,b", "up to 8 servers"),
+            ("elpis.ntp=a\\nallow", "up to 8 servers"),
+            ("elpis.ntp=a,b,c,d,e,f,g,h,i", "up to 8 servers"),
+            ("elpis.gateway=10.0.0.1", "without elpis.address"),
+            ("elpis.install=", "expected a disk"),
+            ("elpis.install=vda,now", "expected a disk"),
+            ("elpis.encrypt=tpm", "without elpis.install"),
+            ("elpis.install=auto elpis.encrypt=yes", "installation skipped"),
+            ("elpis.other=a", "unknown option"),
+        ] {
+            let (answers, wrong) = Answers::parse(line);
+            assert!(wrong.iter().any(|text| text.contains(why)), "{line}: {wrong:?}");
+            assert_eq!(answers, Answers::default(), "{line}");
+        }
+    }
+}

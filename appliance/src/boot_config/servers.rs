@@ -1,0 +1,145 @@
+//! External servers in the boot configuration: NTP servers, the log server and the update URL.
+
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+
+/// An NTP server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeServer {
+    /// Host name or IP address.
+    pub host: String,
+    /// Whether responses are authenticated with Network Time Security (RFC 8915).
+    pub nts: bool,
+}
+
+impl TimeServer {
+    /// Maximum number of NTP servers.
+    pub(super) const MOST: usize = 8;
+
+    pub(super) fn list(text: &str) -> Option<Vec<TimeServer>> {
+        let one = |part: &str| {
+            let (host, nts) = part.strip_prefix("nts:").map_or((part, false), |host| (host, true));
+            let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':');
+            let usable = (1..=253).contains(&host.len()) && host.chars().all(plain) && !host.starts_with('-');
+            usable.then(|| TimeServer { host: host.to_owned(), nts })
+        };
+        let servers: Vec<TimeServer> = text.split(',').map(one).collect::<Option<_>>()?;
+        (servers.len() <= TimeServer::MOST).then_some(servers)
+    }
+
+    pub(super) fn option(&self) -> String {
+        format!("{}{}", if self.nts { "nts:" } else { "" }, self.host)
+    }
+}
+
+/// Returns the contents of chrony's sources file.
+#[must_use]
+pub fn time_sources(servers: &[TimeServer]) -> String {
+    if servers.is_empty() {
+        return "pool 2.debian.pool.ntp.org iburst\n".to_owned();
+    }
+    let line =
+        |one: &TimeServer| format!("server {} iburst{}\n", one.host, if one.nts { " nts" } else { "" });
+    servers.iter().map(line).collect()
+}
+
+/// A server that receives the journal as syslog over TLS. The text form is `HOST:PORT` or `HOST:PORT,SHA256`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogServer {
+    /// Host name or IPv4 address.
+    pub host: String,
+    pub port: u16,
+    /// SHA-256 fingerprint of the server certificate, as 64 lowercase hex digits. If `None`, the certificate
+    /// must be signed by a CA that Debian trusts.
+    pub sha256: Option<String>,
+}
+
+impl FromStr for LogServer {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<LogServer, String> {
+        let (address, sha256) =
+            text.split_once(',').map_or((text, None), |(address, sum)| (address, Some(sum)));
+        let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+        let port = port.parse().unwrap_or(0);
+        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+        let usable = (1..=253).contains(&host.len()) && host.chars().all(plain) && !host.starts_with('-');
+        let sha256 = sha256.map(|sum| sum.trim().replace(':', "").to_ascii_lowercase());
+        let sum = |sum: &String| sum.len() == 64 && sum.bytes().all(|digit| digit.is_ascii_hexdigit());
+        match usable && port > 0 && sha256.iter().all(sum) {
+            true => Ok(LogServer { host: host.to_owned(), port, sha256 }),
+            false => Err("expected HOST:PORT of a log server, followed by a comma and the SHA-256 of its \
+             certificate unless a trusted CA signed it"
+                .to_owned()),
+        }
+    }
+}
+
+impl Display for LogServer {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)?;
+        self.sha256.iter().try_for_each(|sum| write!(f, ",{sum}"))
+    }
+}
+
+/// Returns whether `text` is a valid HTTP(S) URL for downloading update images.
+pub(super) fn is_place(text: &str) -> bool {
+    let rest =
+        ["https://", "http://"].iter().find_map(|scheme| text.strip_prefix(scheme)).unwrap_or_default();
+    let host = rest.split('/').next().unwrap_or_default();
+    // The characters that RFC 3986 allows, except quotes, because the URL is passed on the command line of a
+    // systemd unit.
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/?#[]@!&()*+,;=%".contains(c);
+    text.len() <= 2048 && !host.is_empty() && !host.contains('@') && rest.chars().all(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::boot_config::{Answers, Said, in_file};
+
+    #[test]
+    fn a_log_server_is_named_with_or_without_its_certificate() {
+        let sum =
+            "63:C7:8A:81:10:D3:A5:BE:00:11:22:33:44:55:66:77:88:99:AA:BB:CC:DD:EE:FF:F3:36:AF:31:6D:F0:F4:3B";
+        let small = sum.replace(':', "").to_lowercase();
+        let (answers, wrong) =
+            Answers::read(&in_file("elpis.txt", format!("logs = 10.0.0.9:6514, {sum}").as_bytes()).unwrap());
+        assert!(wrong.is_empty(), "{wrong:?}");
+        let server = answers.logs.clone().unwrap();
+        assert_eq!(server.to_string(), format!("10.0.0.9:6514,{small}"));
+        assert_eq!(Answers::parse(&answers.options()), (answers.clone(), Vec::new()));
+        let known = Answers::parse("elpis.logs=log.example.org:6514").0.logs.unwrap();
+        assert_eq!((known.host.as_str(), known.port, known.sha256), ("log.example.org", 6514, None));
+        let (none, wrong) = Answers::parse(&format!("{}elpis.logs=none", answers.options()));
+        assert!(none.logs.is_none() && wrong.is_empty());
+        for bad in ["log", "log:0", ":6514", "-to:1", "a b:1", "log:6514,", "log:6514,ab12", "log:6514;x"] {
+            let said = [Said { place: String::new(), key: "elpis.logs".into(), value: bad.into() }];
+            let (answers, wrong) = Answers::read(&said);
+            assert!(answers.logs.is_none() && wrong.len() == 1, "{bad}: {wrong:?}");
+        }
+    }
+
+    #[test]
+    fn a_place_of_images_is_an_address_of_the_web() {
+        let line = "elpis.updates=https://files.example.org:8443/elpis.iso?channel=stable";
+        let (answers, wrong) = Answers::parse(line);
+        assert!(wrong.is_empty(), "{wrong:?}");
+        assert_eq!(answers.updates.as_deref(), line.split_once('=').map(|(_, place)| place));
+        assert_eq!(Answers::parse(&answers.options()), (answers.clone(), Vec::new()));
+        let (none, wrong) = Answers::parse(&format!("{}elpis.updates=none", answers.options()));
+        assert!(none.updates.is_none() && wrong.is_empty());
+        for bad in [
+            "",
+            "https://",
+            "ftp://a/b",
+            "https://me:secret@a/b",
+            "https:///b",
+            "https://a/'",
+            "https://a/$(b)",
+        ] {
+            let said = [Said { place: String::new(), key: "elpis.updates".into(), value: bad.into() }];
+            let (answers, wrong) = Answers::read(&said);
+            assert!(answers.updates.is_none() && wrong.len() == 1, "{bad}: {wrong:?}");
+        }
+    }
+}

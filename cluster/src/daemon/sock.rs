@@ -1,0 +1,112 @@
+//! `node.sock`: the HTTP/1.1 JSON API for this node's services and the CLI.
+
+mod authz;
+mod response;
+mod routes;
+mod watch;
+
+use super::{Agent, AgentError};
+use authz::Standing;
+use hyper::body::Incoming;
+use hyper::{Request, Response};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use response::Body;
+pub(super) use response::No;
+use std::convert::Infallible;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Semaphore;
+
+/// Maximum number of concurrent connections; enough for a few per service, plus the CLI.
+const CONNECTIONS: usize = 128;
+/// Timeout for reading request headers, which also closes idle connections.
+const HEAD: Duration = Duration::from_secs(10);
+/// Permissions of the socket: read and write for owner and group.
+const MODE: u32 = 0o660;
+
+/// Credentials of the connected process.
+#[derive(Clone, Copy, Debug)]
+struct Peer {
+    uid: u32,
+    pid: Option<u32>,
+    standing: Standing,
+}
+
+/// Binds the socket, replacing a stale socket file.
+///
+/// # Errors
+/// If another node daemon is listening on it, or its directory cannot be used.
+pub(super) async fn bind(path: &Path) -> Result<UnixListener, AgentError> {
+    let failed = |source| AgentError::Socket { path: path.to_owned(), source };
+    if let Some(folder) = path.parent() {
+        std::fs::create_dir_all(folder).map_err(failed)?;
+    }
+    if UnixStream::connect(path).await.is_ok() {
+        return Err(AgentError::SocketTaken(path.to_owned()));
+    }
+    match std::fs::symlink_metadata(path) {
+        Ok(found) if std::os::unix::fs::FileTypeExt::is_socket(&found.file_type()) => {
+            std::fs::remove_file(path).map_err(failed)?;
+        }
+        // If the path exists but is not a socket, `bind` reports the error.
+        _ => {}
+    }
+    let listener = UnixListener::bind(path).map_err(failed)?;
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(MODE)).map_err(failed)?;
+    Ok(listener)
+}
+
+/// Serves connections until the daemon stops, then closes all of them.
+pub(super) async fn serve(agent: Arc<Agent>, listener: UnixListener) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    loop {
+        let accepted = tokio::select! {
+            () = agent.stop.cancelled() => return,
+            accepted = listener.accept() => accepted,
+        };
+        let stream = match accepted {
+            Ok((stream, _)) => stream,
+            Err(error) => {
+                tracing::warn!(%error, "failed to accept a connection on node.sock; retrying");
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                continue;
+            }
+        };
+        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+            tracing::warn!("too many connections on node.sock; closing the new one");
+            continue;
+        };
+        let agent = Arc::clone(&agent);
+        agent.tasks.clone().spawn(async move {
+            let stop = agent.stop.clone();
+            stop.run_until_cancelled(connection(agent, stream)).await;
+            drop(place);
+        });
+    }
+}
+
+async fn connection(agent: Arc<Agent>, stream: UnixStream) {
+    let peer = match stream.peer_cred() {
+        Ok(cred) => Peer {
+            uid: cred.uid(),
+            pid: cred.pid().and_then(|pid| u32::try_from(pid).ok()),
+            standing: Standing::of(cred.uid(), nix::unistd::geteuid().as_raw(), &agent.config.users),
+        },
+        Err(error) => {
+            tracing::debug!(%error, "cannot read the peer credentials of a connection");
+            return;
+        }
+    };
+    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+        let agent = Arc::clone(&agent);
+        async move { Ok::<Response<Body>, Infallible>(routes::answer(&agent, peer, request).await) }
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(64 * 1024);
+    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
+        tracing::debug!(%error, "connection on node.sock closed");
+    }
+}

@@ -1,0 +1,117 @@
+//! Checks every page in a real browser, in the light and dark themes and at desktop and phone sizes, for
+//! accessibility violations and horizontal overflow.
+
+use crate::browser::browser;
+use crate::support::fixtures;
+use crate::support::node::World;
+use serde_json::json;
+
+/// Path of the axe-core script, which `scripts/web` installs.
+const AXE: &str = "../../target/web/node_modules/axe-core/axe.min.js";
+
+/// Pages to check, all with content. Detail pages show the first agent or module.
+const PAGES: &[&str] = &[
+    "/",
+    "/agents",
+    "/agents/1",
+    "/agents/1/settings",
+    "/agents/change?id=1&id=2",
+    "/modules",
+    "/modules/20",
+    "/modules/20?span=604800&p95=on&before=on&with=21,22,23",
+    "/modules/20?warning=50..&critical=90",
+    "/modules/20/settings",
+    "/modules/change?name=CPU*",
+    "/checks/add",
+    "/events",
+    "/messages",
+    "/downtimes",
+    "/downtimes/new",
+    "/search?q=db",
+    "/keys",
+    "/settings",
+    "/settings/alerts",
+    "/settings/rule?name=Critical",
+    "/settings/compound?name=Everybody%20is%20slow",
+    "/settings/way",
+    "/settings/general",
+    "/settings/groups",
+    "/settings/users",
+    "/settings/audit",
+    "/settings/keep",
+    "/settings/history",
+    "/account",
+    "/cluster",
+    "/cluster/jobs",
+    "/cluster/storage",
+    "/cluster/backups",
+    "/cluster/orders",
+    "/cluster/accept",
+    "/cluster/certificate",
+    "/cluster/emergency",
+    "/cluster/update",
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_page_can_be_used_by_everybody() {
+    let Some(driver) = browser("looks").await else { return };
+    // Without axe-core, the pages are still checked for overflow.
+    let axe = match (std::fs::read_to_string(AXE), std::env::var("ELPIS_NO_WEB")) {
+        (Ok(axe), _) => axe,
+        (Err(_), Ok(why)) => {
+            println!("SKIPPED: accessibility ({why})");
+            "window.axe = { run: async () => ({ violations: [] }) }".to_owned()
+        }
+        (Err(error), Err(_)) => panic!("{AXE}: {error}; run scripts/web to install it"),
+    };
+    let world = World::start().await;
+    fixtures::fill(&world, 60).await;
+    fixtures::alerts(&world).await;
+    fixtures::certificate(&world, "lost").await;
+    let base = format!("https://{}", world.listen);
+    driver.go(&base).await;
+    driver.sign_in(&world.password().await).await;
+    driver.wait_text("Survival").await;
+    let mut pages: Vec<String> = PAGES.iter().map(|page| (*page).to_owned()).collect();
+    pages.push(format!("/p/{}", world.db.rows("SELECT token FROM tmessage WHERE id=1").await.unwrap()[0]));
+    let mut wrong = Vec::new();
+    for (width, height) in [(1440, 900), (390, 844)] {
+        driver.size(width, height).await;
+        for theme in ["light", "dark"] {
+            driver.prefers(theme).await;
+            for path in &pages {
+                driver.go(&format!("{base}{path}")).await;
+                let is_there = if path.starts_with("/p/") { "has it" } else { "Times are UTC" };
+                driver.wait_text(is_there).await;
+                let what = format!("{path} {theme} {width}");
+                let wide = driver.run("return document.documentElement.scrollWidth - innerWidth").await;
+                if wide.as_i64().unwrap() > 0 {
+                    let widest = "return [...document.querySelectorAll('main *, header *')].filter(e => e.getBoundingClientRect().right \
+                        > innerWidth + 1 && !e.closest('.scroll, .vh')).slice(0, 3).map(e => e.outerHTML.slice(0, 120))";
+                    wrong.push(format!(
+                        "{what}: {wide} px wider than the window: {}",
+                        driver.run(widest).await
+                    ));
+                }
+                let check = format!(
+                    "{axe}; const done = arguments[arguments.length - 1]; axe.run({{ resultTypes: ['violations'] }}).then(r => \
+                     done(r.violations.filter(v => ['serious', 'critical'].includes(v.impact)).map(v => v.id + ': ' + \
+                     v.nodes.slice(0, 3).map(n => n.html.slice(0, 160) + ' ' + (n.any[0]?.message ?? '')).join(' | '))))"
+                );
+                for one in driver.run_async(&check).await.as_array().unwrap() {
+                    wrong.push(format!("{what}: {}", one.as_str().unwrap()));
+                }
+                if std::env::var_os("ELPIS_PICTURES").is_some() {
+                    let path = if path.starts_with("/p/") { "link" } else { path };
+                    let name = path.trim_matches('/').replace(['/', '?', '&', '=', '*'], "-");
+                    driver.screenshot(&format!("{width}-{theme}-{name}")).await;
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{} findings:\n{}", wrong.len(), wrong.join("\n"));
+    let complaints: Vec<String> =
+        driver.complaints().await.into_iter().filter(|line| !line.contains("favicon")).collect();
+    assert_eq!(json!(complaints), json!([]), "the browser logged errors (check the content security policy)");
+    driver.end().await;
+}

@@ -1,0 +1,248 @@
+//! Tests for a module's history: the time series API and the graph page.
+
+use crate::support::node::World;
+use crate::support::web::Web;
+use serde_json::Value;
+
+const DAY: i64 = 86_400;
+
+/// Starts a console in which module 20 has one sample per hour for the last 40 days, with values that cycle
+/// from 0 to 23. Also returns the current time.
+async fn with_a_past() -> (World, i64) {
+    let world = World::start().await;
+    crate::support::fixtures::fill(&world, 1).await;
+    let now = world.now();
+    world.db.execute("DELETE FROM tagent_data").await.unwrap();
+    let hours =
+        format!("INSERT INTO tagent_data SELECT 20, {now}-3600*seq, 0, seq MOD 24 FROM seq_1_to_{}", 40 * 24);
+    world.db.execute(&hours).await.unwrap();
+    (world, now)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn programs_read_the_past_in_points() {
+    let (world, now) = with_a_past().await;
+    let mut web = Web::signed_in(&world).await;
+    let path = |part: String| format!("/api/v1/modules/20/data?{part}");
+
+    // 960 samples exceed the 150 points, so each point aggregates several samples.
+    let month = web.get(&path(format!("from={}&to={now}", now - 40 * DAY))).await;
+    let month: Value = serde_json::from_str(&month.text).unwrap();
+    let points = month["points"].as_array().unwrap();
+    assert_eq!(
+        (points.len(), &month["stored"], &month["unit"]),
+        (150, &Value::from(false), &Value::from("%"))
+    );
+    assert_eq!((&month["from"], &month["to"]), (&Value::from(now - 40 * DAY), &Value::from(now)));
+    assert_eq!(month["p95"], 22.0);
+    assert!(
+        points
+            .iter()
+            .all(|p| p["min"].as_f64() < p["mean"].as_f64() && p["mean"].as_f64() < p["max"].as_f64())
+    );
+    // The `graph_res` setting determines the number of points.
+    world.db.execute("INSERT INTO tconfig (token, value) VALUES ('graph_res', '1')").await.unwrap();
+    let month = web.get(&path(format!("from={}&to={now}", now - 40 * DAY))).await.text;
+    assert_eq!(month.matches("\"mean\"").count(), 50);
+
+    // A short range returns the stored samples, here as CSV. The last value before the range is carried
+    // forward into it.
+    let csv = web.get(&path(format!("from={}&to={now}&format=csv", now - 7000))).await;
+    assert_eq!(csv.header("content-type"), "text/csv; charset=utf-8");
+    assert_eq!(csv.header("content-disposition"), "attachment; filename=\"module-20.csv\"");
+    let lines: Vec<&str> = csv.text.lines().collect();
+    assert_eq!((lines.len(), lines[0]), (3, "\u{feff}from,to,min,mean,max,unknown_s"));
+    assert!(lines[1].ends_with("Z,2,2,2,0") && lines[2].ends_with("Z,1,1,1,0"), "{lines:?}");
+
+    for (part, status, says) in [
+        ("points=5001", 400, "1 to 5000"),
+        ("points=0", 400, "1 to 5000"),
+        ("from=10&to=10", 400, "has to be before the end"),
+        ("from=1", 400, "longer than five years"),
+        ("from=soon", 400, "is not a time"),
+        ("from=1798318800000", 400, "looks like milliseconds"),
+        ("format=xls", 400, "there are json and csv"),
+    ] {
+        let answer = web.get(&path(part.to_owned())).await;
+        assert!(
+            answer.status == status && answer.text.contains(says),
+            "{part}: {} {}",
+            answer.status,
+            answer.text
+        );
+    }
+    let missing = web.get("/api/v1/modules/77777/data").await;
+    assert!(missing.status == 404 && missing.text.contains("there is no module 77777"), "{}", missing.text);
+    assert_eq!(Web::open(&world).await.get("/api/v1/modules/20/data").await.status, 401);
+}
+
+/// Prints the server-side response times that are recorded in `docs/measurements.md`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_year_of_samples_is_answered_quickly() {
+    let (world, now) = with_a_past().await;
+    let rows = format!(
+        "INSERT INTO tagent_data SELECT 21, {now}-300*seq, 0, seq MOD 100 FROM seq_1_to_{}",
+        365 * 288
+    );
+    world.db.execute(&rows).await.unwrap();
+    let mut web = Web::signed_in(&world).await;
+    let data = format!("/api/v1/modules/21/data?from={}", now - 365 * DAY);
+    for path in ["/modules/21?span=31536000", &data] {
+        let mut took = Vec::new();
+        for _ in 0..15 {
+            let answer = web.get(path).await;
+            assert_eq!(answer.status, 200);
+            took.push(answer.header("server-timing").split('=').nth(1).unwrap().parse::<f64>().unwrap());
+        }
+        took.sort_by(f64::total_cmp);
+        println!("a year of 105,120 samples: {path}: p50 {} ms, p95 {} ms", took[7], took[13]);
+        // The limit is generous because test machines stall. The printed number is the actual measurement.
+        assert!(took[7] <= 5000.0, "{path}: {took:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_see_the_past_with_all_that_they_choose() {
+    let (world, now) = with_a_past().await;
+    let hours = format!("INSERT INTO tagent_data SELECT 21, {now}-3600*seq, 0, 5 FROM seq_1_to_{}", 40 * 24);
+    world.db.execute(&hours).await.unwrap();
+    let events = format!(
+        "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES \
+         (1, 20, {0}-7200, 'going_up_critical', 4, 'it is <b>full</b>'), (1, 20, {0}-7100, 'alert_fired', 4, 'kim was told')",
+        now
+    );
+    world.db.execute(&events).await.unwrap();
+    let mut web = Web::signed_in(&world).await;
+
+    let plain = web.get("/modules/20?span=86400").await.text;
+    for part in [
+        "it is &lt;b&gt;full",
+        "Alert: kim was told",
+        "class=\"band\"",
+        "Values as a table",
+        "href=\"?span=157680000\"",
+    ] {
+        assert!(plain.contains(part), "{part} not found in {plain}");
+    }
+    assert!(
+        !plain.contains("class=\"p95\"") && !plain.contains("curve before") && !plain.contains(" style=")
+    );
+
+    // All options at once. Every link preserves all of them.
+    let whole = "p95=on&before=on&with=21";
+    let page = web.get(&format!("/modules/20?span=86400&marks=off&{whole}")).await.text;
+    for part in [
+        "class=\"p95\"",
+        "curve before",
+        "curve with-1",
+        "a week before",
+        "Memory used of",
+        "95 % of the time at most 22",
+    ] {
+        assert!(page.contains(part), "{part} not found in {page}");
+    }
+    assert!(!page.contains("id=\"happened\""));
+    for link in ["?span=3600&amp;marks=off&amp;", "graph.svg?span=86400&amp;marks=off&amp;"] {
+        assert!(
+            page.contains(&format!("{link}{}", whole.replace('&', "&amp;"))),
+            "{link} not found in {page}"
+        );
+    }
+    // A time range in the format of a browser's date-time input, with an additional module.
+    let day = web.get("/modules/20?from=2026-01-01T00%3A00&to=2026-01-02T00%3A00&with=&add=21").await;
+    assert!(day.status == 200 && day.text.contains("?from=1767225600&amp;to=1767312000"), "{}", day.text);
+
+    let file = web.get(&format!("/modules/20/graph.svg?span=86400&{whole}")).await;
+    assert_eq!(file.header("content-type"), "image/svg+xml");
+    assert!(file.text.starts_with("<svg xmlns=") && file.text.contains("with-1"), "{}", file.text);
+    world.db.execute("UPDATE tagent_module SET id_type_module=3 WHERE id_agent_module=22").await.unwrap();
+    for (path, status, says) in [
+        ("/modules/20?with=22", 400, "Swap used holds text"),
+        ("/modules/20?with=77777", 404, "there is no module 77777"),
+        ("/modules/20?with=1,2,3,4,5,6,7,8,9", 400, "too many for one picture"),
+        ("/modules/20/graph.svg?span=x", 400, "is no time range"),
+        ("/modules/77777/graph.svg", 404, "there is no module"),
+    ] {
+        let page = web.get(path).await;
+        assert!(page.status == status && page.text.contains(says), "{path}: {} {}", page.status, page.text);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_graph_is_zoomed_by_dragging_and_keeps_its_layers() {
+    let Some(driver) = crate::browser::browser("past").await else { return };
+    let (world, now) = with_a_past().await;
+    let events = format!(
+        "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES \
+         (1, 20, {0}-172800, 'going_unknown', 5, 'gone'), (1, 20, {0}-158000, 'going_up_critical', 4, 'it is full'), \
+         (1, 20, {0}-155000, 'alert_fired', 4, 'kim was told'), (1, 20, {0}-90000, 'going_down_normal', 2, 'all is well')",
+        now
+    );
+    world.db.execute(&events).await.unwrap();
+    let base = format!("https://{}", world.listen);
+    driver.go(&base).await;
+    driver.sign_in(&world.password().await).await;
+    driver.wait_text("Survival").await;
+    for (width, height) in [(1440, 1000), (390, 844)] {
+        driver.size(width, height).await;
+        for theme in ["light", "dark"] {
+            driver.prefers(theme).await;
+            for (name, query) in [
+                ("plain", "span=604800"),
+                ("years", "span=157680000"),
+                ("all", "span=604800&p95=on&before=on&with=21,22,23"),
+            ] {
+                driver.go(&format!("{base}/modules/20?{query}")).await;
+                driver.wait_text("Times are UTC").await;
+                let wide = driver.run("return document.documentElement.scrollWidth - innerWidth").await;
+                assert!(wide.as_i64().unwrap() <= 0, "{name} {width}: {wide} px wider than the window");
+                driver.screenshot(&format!("{width}-{theme}-{name}")).await;
+            }
+        }
+    }
+    // Expand the form for choosing a custom time range.
+    driver.run("document.querySelector('#other-time').scrollIntoView({ block: 'center' })").await;
+    driver.click("#other-time summary").await;
+    driver.screenshot("390-other-time").await;
+    driver.size(1440, 1000).await;
+    driver.screenshot("1440-other-time").await;
+    driver.go(&format!("{base}/modules/20?span=604800&p95=on")).await;
+    driver.wait_text("Times are UTC").await;
+    // Returns the type, width and color count of the saved image. A blank image has one color, and an
+    // unstyled one has two or three.
+    let save = "const done = arguments[arguments.length - 1], make = URL.createObjectURL; URL.createObjectURL = (file) => { \
+        createImageBitmap(file).then((picture) => { const canvas = document.createElement('canvas'); canvas.width = picture.width; \
+        canvas.height = picture.height; const to = canvas.getContext('2d'); to.drawImage(picture, 0, 0); const colours = new Set(new \
+        Uint32Array(to.getImageData(0, 0, picture.width, picture.height).data.buffer)); done([file.type, picture.width, colours.size]) }); \
+        return make.call(URL, file) }; [...document.querySelectorAll('a')].find(a => a.textContent === 'Save as PNG').click()";
+    let saved = driver.run_async(save).await;
+    assert_eq!((&saved[0], &saved[1]), (&"image/png".into(), &2080.into()), "{saved}");
+    assert!(saved[2].as_u64().unwrap() > 20, "{saved}");
+    let drag = "const svg = document.querySelector('svg[data-from]'), r = svg.getBoundingClientRect(); svg.setPointerCapture = () => {}; \
+        const at = (kind, x) => svg.dispatchEvent(new PointerEvent(kind, { clientX: r.left + r.width * x, clientY: r.top + 50, pointerId: 1 })); \
+        at('pointerdown', .25); at('pointermove', .5); const read = document.querySelector('.read').textContent; at('pointerup', .5); return read";
+    let read = driver.run(drag).await;
+    assert!(
+        read.as_str().unwrap().contains('%'),
+        "the readout should show the value under the pointer: {read}"
+    );
+    driver
+        .until(
+            "the graph zooms to a shorter time range",
+            std::time::Duration::from_secs(9),
+            "return location.search",
+            |search| {
+                search
+                    .as_str()
+                    .is_some_and(|s| s.contains("p95=on") && s.contains("from=") && !s.contains("span="))
+            },
+        )
+        .await;
+    driver.wait_text("Times are UTC").await;
+    assert_eq!(
+        driver.complaints().await,
+        Vec::<String>::new(),
+        "the browser logged errors (check the content security policy)"
+    );
+    driver.end().await;
+}

@@ -1,0 +1,154 @@
+//! Remote backup storage: a common interface to named files on S3 and SFTP servers.
+
+use super::s3::Bucket;
+use super::sftp::Ssh;
+use crate::Error;
+use bytes::Bytes;
+use std::path::Path;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+/// Timeout for a request and its response.
+pub(super) const ANSWER: Duration = Duration::from_secs(30);
+/// Time without data after which a response is aborted.
+pub(super) const SILENCE: Duration = Duration::from_secs(30);
+/// Delays between retries. The first ones are short because a user may be waiting.
+pub(super) const PAUSES: [Duration; 6] = [
+    Duration::from_secs(1),
+    Duration::from_secs(3),
+    Duration::from_secs(10),
+    Duration::from_secs(20),
+    Duration::from_secs(30),
+    Duration::from_secs(30),
+];
+/// Number of retries for requests that a user may be waiting for.
+pub(super) const SHORT: usize = 2;
+
+/// Settings and credentials for remote backup destinations.
+#[derive(Clone, Default)]
+pub struct Access {
+    /// URL of the S3-compatible service. If empty, the Amazon S3 endpoint of the region is used.
+    pub endpoint: String,
+    /// S3 region. If empty, `us-east-1` is used, which is what services without regions expect.
+    pub region: String,
+    /// S3 access key ID.
+    pub key: String,
+    /// S3 secret access key.
+    pub secret: String,
+    /// Private key for the SFTP server, in the format written by `ssh-keygen`.
+    pub sftp_key: String,
+    /// Host key of the SFTP server, in the format printed by `ssh-keyscan`.
+    pub sftp_host_key: String,
+    /// Certificate authorities and proxy for connections to the S3 service.
+    pub outbound: elpis_tls::outbound::OutboundSettings,
+}
+
+impl std::fmt::Debug for Access {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RemoteConfig").field("endpoint", &self.endpoint).finish_non_exhaustive()
+    }
+}
+
+/// A failed request to remote storage.
+pub(super) struct No {
+    pub(super) text: String,
+    /// Whether a retry may succeed.
+    pub(super) again: bool,
+}
+
+pub(super) fn never(text: String) -> No {
+    No { text, again: false }
+}
+
+pub(super) fn later(text: String) -> No {
+    No { text, again: true }
+}
+
+/// Runs `work` until it succeeds, fails permanently or has been retried `retries` times. `destination` is
+/// used for logging.
+pub(super) async fn patiently<T>(
+    who: &str,
+    pauses: usize,
+    mut work: impl AsyncFnMut() -> Result<T, No>,
+) -> Result<T, No> {
+    let mut pauses = PAUSES[..pauses].iter();
+    loop {
+        let no = match work().await {
+            Ok(done) => return Ok(done),
+            Err(no) => no,
+        };
+        match pauses.next().filter(|_| no.again) {
+            Some(pause) => {
+                tracing::info!(who, why = %no.text, "retrying request");
+                sleep(*pause).await;
+            }
+            None => return Err(no),
+        }
+    }
+}
+
+/// A remote server and the backup directory on it.
+#[derive(Debug)]
+pub enum Away {
+    /// `s3://BUCKET/FOLDER`.
+    Bucket(Bucket),
+    /// `sftp://USER@HOST/FOLDER`.
+    Ssh(Ssh),
+}
+
+macro_rules! each {
+    ($away:ident, $one:ident => $answer:expr) => {
+        match $away {
+            Away::Bucket($one) => $answer,
+            Away::Ssh($one) => $answer,
+        }
+    };
+}
+
+impl Away {
+    /// Returns the URL for use in messages. It contains no credentials.
+    pub(super) fn shown(&self) -> String {
+        each!(self, one => one.shown())
+    }
+
+    /// Lists the names (`ID/FILE`) and sizes of the files whose names start with `prefix`.
+    pub(super) async fn list(&self, begin: &str) -> Result<Vec<(String, u64)>, Error> {
+        each!(self, one => one.list(begin).await)
+    }
+
+    /// Reads a small file.
+    pub(super) async fn get(&self, name: &str) -> Result<String, Error> {
+        each!(self, one => one.get(name).await)
+    }
+
+    /// Writes a small file. `retries` is the number of [`RETRY_DELAYS`] to use.
+    pub(super) async fn put(&self, name: &str, body: Vec<u8>, pauses: usize) -> Result<(), Error> {
+        each!(self, one => one.put(name, body, pauses).await)
+    }
+
+    /// Deletes a file. A missing file is not an error.
+    pub(super) async fn delete(&self, name: &str) -> Result<(), Error> {
+        each!(self, one => one.delete(name).await)
+    }
+
+    /// Uploads a large file. The upload is recorded in the local file `marker` for
+    /// [`RemoteStorage::clean_up_upload`].
+    pub(super) async fn put_file(&self, name: &str, file: &Path, note: &Path) -> Result<(), Error> {
+        each!(self, one => one.put_file(name, file, note).await)
+    }
+
+    /// Cleans up after an upload that was interrupted by a crash or restart, removing data that listings
+    /// would not show. Returns the ID of the affected backup, or an empty string if there was no such upload.
+    pub(super) async fn sweep(&self, note: &Path) -> String {
+        match self {
+            Away::Bucket(bucket) => bucket.sweep(note).await,
+            Away::Ssh(_) => Ssh::sweep(note),
+        }
+    }
+
+    /// Streams a large file to `to`, resuming after connection failures.
+    pub(super) async fn read(&self, name: &str, size: u64, to: mpsc::Sender<std::io::Result<Bytes>>) {
+        each!(self, one => one.read(name, size, to).await);
+    }
+}

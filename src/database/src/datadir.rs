@@ -1,0 +1,254 @@
+//! MariaDB's directory layout and configuration file, and the initialization of an empty database.
+
+use crate::{Config, Error};
+use elpis_node_api::DatabaseKind;
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+/// Directories searched in addition to `PATH`. Debian installs the server outside the `PATH` of ordinary
+/// users.
+const PLACES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/usr/local/sbin", "/usr/local/bin"];
+
+/// The directories and files of one of a node's database servers.
+#[derive(Clone, Debug)]
+pub(crate) struct Folder {
+    node: PathBuf,
+    kind: DatabaseKind,
+}
+
+impl Folder {
+    /// Returns the layout for a database in the configured node data directory.
+    pub(crate) fn new(config: &Config, kind: DatabaseKind) -> Folder {
+        Folder { node: config.data.clone(), kind }
+    }
+
+    /// Returns the layout for the main database in the data directory `node`.
+    pub(crate) fn of(node: &Path) -> Folder {
+        Folder { node: node.to_owned(), kind: DatabaseKind::Main }
+    }
+
+    pub(crate) fn kind(&self) -> DatabaseKind {
+        self.kind
+    }
+
+    /// Returns the node's data directory.
+    pub(crate) fn node(&self) -> &Path {
+        &self.node
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.node.join(self.kind.folder()).join(name)
+    }
+
+    /// Returns MariaDB's data directory.
+    pub(crate) fn data(&self) -> PathBuf {
+        self.path("data")
+    }
+
+    /// Returns the server's socket, which only its supervisor and the proxy use.
+    pub(crate) fn socket(&self) -> PathBuf {
+        socket(&self.node, self.kind)
+    }
+
+    pub(crate) fn pid_file(&self) -> PathBuf {
+        self.node.join(format!("run/{}.pid", self.kind.server()))
+    }
+
+    /// Returns the socket on which the proxy delivers the primary's files.
+    pub(crate) fn copy_in_socket(&self) -> PathBuf {
+        crate::seed::in_socket(&self.node, self.kind)
+    }
+
+    pub(crate) fn log(&self) -> PathBuf {
+        self.node.join(format!("log/{}.log", self.kind.server()))
+    }
+
+    /// Returns whether a complete copy of the database exists.
+    pub(crate) fn has_copy(&self) -> bool {
+        self.data().join("mysql").is_dir()
+    }
+
+    pub(crate) fn make(&self) -> Result<(), Error> {
+        let own = [self.path(""), self.path("tmp"), self.node.join("run"), self.node.join("log")];
+        for folder in own.into_iter().chain([gate_folder(&self.node, self.kind)]) {
+            make_own(&folder).map_err(|e| Error::File(format!("cannot create {}", folder.display()), e))?;
+        }
+        Ok(())
+    }
+
+    /// Writes `my.cnf` if it has changed, and returns its path.
+    pub(crate) fn write_settings(&self, config: &Config) -> Result<PathBuf, Error> {
+        self.make()?;
+        let path = self.path("my.cnf");
+        let disk = crate::disk::measure(&self.path("")).map_or(0, |disk| disk.1);
+        let text = self.settings(config.memory_mib, disk);
+        if fs::read_to_string(&path).is_ok_and(|held| held == text) {
+            return Ok(path);
+        }
+        // Replace the file atomically so that a full disk cannot truncate it. Without its configuration, the
+        // server would open the wrong files.
+        let new = self.path("my.cnf.new");
+        let written = fs::write(&new, text).and_then(|()| fs::rename(&new, &path));
+        written.map_err(|e| Error::File(format!("cannot write {}", path.display()), e))?;
+        Ok(path)
+    }
+
+    /// Returns the contents of `my.cnf`. Commits survive a power failure, the server always starts as a
+    /// read-only replica, and the proxy is its only network access. The supervisor purges binary logs; the
+    /// server's own 14-day expiry is a fallback for an unsupervised server.
+    ///
+    /// A binary log is limited to 1/40 of the disk, because only whole logs can be purged. The system
+    /// tablespace grows by 8 MiB instead of 64 MiB, because every seed transfers all of it. `disk` is the
+    /// disk size in bytes, or 0 if unknown.
+    fn settings(&self, memory_mib: u32, disk: u64) -> String {
+        let (data, tmp) = (self.data(), self.path("tmp"));
+        let redo_mib = (memory_mib / 4).clamp(48, 1024);
+        let log_mib = if disk == 0 { 256 } else { ((disk / 40) >> 20).clamp(16, 256) };
+        // Apply transactions on many threads, because each commit waits for the disk.
+        let threads = std::thread::available_parallelism().map_or(8, |count| (count.get() * 4).clamp(8, 32));
+        format!(
+            "[mariadbd]\n\
+             datadir={}\ntmpdir={}\nsocket={}\npid-file={}\n\
+             skip-networking\nskip-name-resolve\nskip-slave-start\nread-only=ON\nevent-scheduler=OFF\n\
+             log-bin=binlog\nlog-slave-updates=ON\nrelay-log=relay\n\
+             binlog-format=ROW\nbinlog-row-image=FULL\nbinlog-annotate-row-events=OFF\n\
+             binlog-expire-logs-seconds=1209600\nmax-binlog-size={log_mib}M\nsync-binlog=1\n\
+             gtid-domain-id=0\ngtid-strict-mode=ON\n\
+             rpl-semi-sync-slave-enabled=ON\nrpl-semi-sync-master-enabled=OFF\n\
+             rpl-semi-sync-master-wait-point=AFTER_SYNC\nrpl-semi-sync-master-timeout=18446744073709551615\n\
+             rpl-semi-sync-master-wait-no-slave=ON\nrpl-semi-sync-slave-kill-conn-timeout=1\n\
+             slave-net-timeout=2\nslave-parallel-threads={threads}\nslave-parallel-mode=optimistic\n\
+             innodb-flush-log-at-trx-commit=1\ninnodb-buffer-pool-size={memory_mib}M\n\
+             innodb-log-file-size={redo_mib}M\ninnodb-buffer-pool-dump-at-shutdown=0\n\
+             innodb-buffer-pool-load-at-startup=0\ninnodb-autoextend-increment=8\ntransaction-isolation=READ-COMMITTED\n\
+             max-allowed-packet=64M\nmax-connections=400\nquery-cache-size=0\nperformance-schema=OFF\n",
+            data.display(),
+            tmp.display(),
+            self.socket().display(),
+            self.pid_file().display(),
+        )
+    }
+
+    /// Initializes an empty database as the first copy in a group.
+    pub(crate) async fn install(&self) -> Result<(), Error> {
+        self.make()?;
+        let new = self.path("new");
+        let _ = fs::remove_dir_all(&new);
+        let user = user_name()?;
+        let mut command = tokio::process::Command::new(program("mariadb-install-db")?);
+        command
+            .arg("--no-defaults")
+            .arg(format!("--datadir={}", new.display()))
+            .arg(format!("--tmpdir={}", self.path("tmp").display()))
+            .arg("--auth-root-authentication-method=socket")
+            .arg(format!("--auth-root-socket-user={user}"))
+            .arg("--skip-test-db")
+            .args(as_user());
+        finished("mariadb-install-db", &mut command).await?;
+        self.replace(&new)
+    }
+
+    /// Replaces the data directory with `new`.
+    pub(crate) fn replace(&self, new: &Path) -> Result<(), Error> {
+        let (data, old) = (self.data(), self.path("old"));
+        let failed = |e| Error::File(format!("cannot move {} to {}", new.display(), data.display()), e);
+        let _ = fs::remove_dir_all(&old);
+        // The programs that wrote the new copy did not sync every file. If the rename survives a power
+        // failure, the contents must too.
+        fs::File::open(new).and_then(|folder| Ok(nix::unistd::syncfs(folder)?)).map_err(failed)?;
+        if data.exists() {
+            fs::rename(&data, &old).map_err(failed)?;
+        }
+        fs::rename(new, &data).map_err(failed)?;
+        elpis_node_api::atomic_file::sync_folder_of(&data).map_err(failed)?;
+        let _ = fs::remove_dir_all(&old);
+        Ok(())
+    }
+
+    /// Opens the server's log file for appending.
+    pub(crate) fn open_log(&self) -> Result<fs::File, Error> {
+        let path = self.log();
+        let log = fs::OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
+        log.map_err(|e| Error::File(format!("cannot open {}", path.display()), e))
+    }
+}
+
+/// Returns the directory that holds only the sockets shared by the server, its supervisor and the proxy. If
+/// the proxy runs as a different user, this is the only part of the database directory that it can access.
+pub(crate) fn gate_folder(node: &Path, kind: DatabaseKind) -> PathBuf {
+    node.join(kind.folder()).join("gate")
+}
+
+/// Returns the server's socket in a node's data directory.
+pub(crate) fn socket(node: &Path, kind: DatabaseKind) -> PathBuf {
+    gate_folder(node, kind).join("s")
+}
+
+/// Creates a directory that only its owner can access. An existing directory is left unchanged.
+pub(crate) fn make_own(folder: &Path) -> std::io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// Runs a command to completion. On failure, the error includes the last lines of its output.
+pub(crate) async fn finished(what: &str, command: &mut tokio::process::Command) -> Result<(), Error> {
+    let done = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
+    let done = done.map_err(|e| Error::File(format!("cannot start {what}"), e))?;
+    if done.status.success() {
+        return Ok(());
+    }
+    let text = [done.stdout, done.stderr].concat();
+    let text = String::from_utf8_lossy(&text);
+    let tail: Vec<&str> = text.trim().lines().rev().take(6).collect();
+    Err(Error::Other(format!(
+        "{what} failed ({}): {}",
+        done.status,
+        tail.into_iter().rev().collect::<Vec<_>>().join(" | ")
+    )))
+}
+
+/// Finds an executable, such as one from the MariaDB packages, in `PATH` or the standard system directories.
+///
+/// # Errors
+/// If the executable is not installed.
+pub fn program(name: &str) -> Result<PathBuf, Error> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let places = std::env::split_paths(&path).chain(PLACES.iter().map(PathBuf::from));
+    let found = places.map(|place| place.join(name)).find(|candidate| candidate.is_file());
+    found.ok_or_else(|| {
+        Error::Other(format!(
+            "{name} is not installed; run `make setup` to install it (Debian: mariadb-server-core, \
+             mariadb-client-core, mariadb-backup)"
+        ))
+    })
+}
+
+/// Returns a command that runs at low priority, because backups and seeds run alongside the services.
+pub(crate) fn modest(name: &str) -> Result<tokio::process::Command, Error> {
+    let mut command = tokio::process::Command::new(program("nice")?);
+    command.args(["-n", "10"]).arg(program(name)?);
+    Ok(command)
+}
+
+/// Returns the arguments that MariaDB's programs require in order to run as root, if the current user is
+/// root.
+pub(crate) fn as_user() -> Vec<OsString> {
+    if nix::unistd::geteuid().is_root() { vec!["--user=root".into()] } else { Vec::new() }
+}
+
+/// Returns the name of the current operating system user, as which the supervisor authenticates over the
+/// socket.
+///
+/// # Errors
+/// If the user ID has no name.
+pub fn user_name() -> Result<String, Error> {
+    let uid = nix::unistd::geteuid();
+    match nix::unistd::User::from_uid(uid) {
+        Ok(Some(user)) => Ok(user.name),
+        _ => Err(Error::Other(format!(
+            "user ID {uid} has no name, which MariaDB requires; add the user to /etc/passwd"
+        ))),
+    }
+}

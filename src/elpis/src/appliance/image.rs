@@ -1,0 +1,198 @@
+//! An installation or update image, on a medium or in a file. Everything read from the image is verified
+//! against its signed manifest, and nothing is mounted before it is verified.
+
+use super::util::{Mounted, Told, WORK, run};
+use anyhow::{Context, Result, bail, ensure};
+use aws_lc_rs::digest::{Context as Digest, SHA256};
+use elpis_appliance::disk::medium_boot_part;
+use elpis_appliance::iso9660::{Extent, find as find_file};
+use elpis_appliance::manifest::{LONGEST, Manifest};
+use std::fs::{self, File};
+use std::io::{Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+/// Public key that must have signed any image that replaces this one.
+const KEY: &str = "/usr/share/elpis/update.key";
+const CHUNK: usize = 4 << 20;
+/// Name of the EFI partition in the manifest.
+const UEFI: &str = "uefi.img";
+/// Path of the kernel image in the EFI partition.
+const UEFI_FILE: &str = "EFI/BOOT/BOOTX64.EFI";
+
+/// An image with a verified manifest.
+pub(super) struct Source {
+    /// Path of the device or file.
+    at: PathBuf,
+    pub(super) manifest: Manifest,
+}
+
+impl Source {
+    /// Opens an image and verifies the signature of its manifest.
+    pub(super) fn open(at: &Path) -> Result<Source> {
+        let mut image = File::open(at).with_context(|| format!("cannot read {}", at.display()))?;
+        let mut read = |name: &str| {
+            let extent = find_file(&mut image, name)?;
+            let mut bytes = Vec::new();
+            image.seek(SeekFrom::Start(extent.at))?;
+            (&mut image).take(extent.bytes.min(LONGEST)).read_to_end(&mut bytes)?;
+            Ok::<_, std::io::Error>(bytes)
+        };
+        let key = fs::read(KEY).with_context(|| format!("cannot read {KEY}"))?;
+        let list = read("live/manifest").context("not an Elpis image")?;
+        let signature = read("live/manifest.sig").context("not an Elpis image")?;
+        Ok(Source { at: at.to_owned(), manifest: Manifest::read(&list, &signature, &key)? })
+    }
+
+    /// Verifies every file in the manifest, reading each as an installation would.
+    pub(super) fn check(&self) -> Result<()> {
+        let inside = |name: &str| !name.starts_with("uefi/");
+        for (name, _) in self.manifest.files().filter(|(name, _)| inside(name)) {
+            self.copy_from(name, &mut std::io::sink(), |_| Ok(()))?;
+        }
+        Ok(())
+    }
+
+    /// Reads and verifies a small file.
+    pub(super) fn bytes(&self, name: &str) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.copy_from(name, &mut bytes, |_| Ok(()))?;
+        Ok(bytes)
+    }
+
+    /// Copies a file to a file or partition, and syncs it. If this fails, the destination must not be booted.
+    pub(super) fn copy(&self, name: &str, to: &Path, mut told: Option<&mut Told>) -> Result<()> {
+        let mut target = target(to)?;
+        self.copy_from(name, &mut target, |percent| match told.as_mut() {
+            Some(told) => told.percent(percent),
+            None => Ok(()),
+        })?;
+        target.sync_all().with_context(|| format!("cannot write {}", to.display()))
+    }
+
+    /// Copies the UEFI kernel image out of the EFI partition.
+    pub(super) fn copy_uefi(&self, to: &Path) -> Result<()> {
+        let part = Path::new(WORK).join(UEFI);
+        let copied = self.copy(UEFI, &part, None).and_then(|()| {
+            let uefi = Mounted::new(&part.display().to_string(), "uefi", &["-t", "vfat", "-o", "ro,loop"])?;
+            let from = File::open(uefi.at.join(UEFI_FILE))
+                .with_context(|| format!("{UEFI} does not contain {UEFI_FILE}"))?;
+            let mut written = target(to)?;
+            self.compare(&format!("uefi/{UEFI_FILE}"), from, &mut written, |_| Ok(()))?;
+            written.sync_all().with_context(|| format!("cannot write {}", to.display()))?;
+            uefi.end()
+        });
+        let _ = fs::remove_file(&part);
+        copied
+    }
+
+    /// Writes the root file system to a partition, then reads it back and verifies it.
+    pub(super) fn write_root(&self, partition: &str, told: &mut Told) -> Result<()> {
+        told.step("writing the root file system")?;
+        self.copy("live/root.img", Path::new(partition), Some(told))?;
+        told.step("verifying the root file system")?;
+        let (hash, offset) = self.verity()?;
+        run("veritysetup", &["verify", partition, partition, &hash, &format!("--hash-offset={offset}")])
+            .context("the data read back differs from the data written: the disk is faulty")?;
+        Ok(())
+    }
+
+    /// Returns the dm-verity root hash and the offset of the hash tree.
+    pub(super) fn verity(&self) -> Result<(String, String)> {
+        let text = self.options()?;
+        let option =
+            |name: &str| text.split_whitespace().find_map(|word| word.strip_prefix(name)).map(str::to_owned);
+        option("elpis.roothash=")
+            .zip(option("elpis.offset="))
+            .context("the image specifies no root file system")
+    }
+
+    /// Returns the image's kernel options.
+    pub(super) fn options(&self) -> Result<String> {
+        let text =
+            String::from_utf8(self.bytes("boot/disk/options")?).context("cannot read the kernel options")?;
+        Ok(text.trim().to_owned())
+    }
+
+    /// Writes the kernel, initrd and kernel options for GRUB to a slot's directory. The script that boots
+    /// them is written last.
+    pub(super) fn write_bios(&self, boot: &Path, letter: &str) -> Result<()> {
+        let folder = boot.join(letter);
+        fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        self.copy("live/vmlinuz", &folder.join("vmlinuz"), None)?;
+        self.copy("live/initrd.img", &folder.join("initrd.img"), None)?;
+        let options = self.options()?;
+        let text =
+            format!("linux /{letter}/vmlinuz {options} elpis.from=disk\ninitrd /{letter}/initrd.img\nboot\n");
+        fs::write(folder.join("start.cfg"), text).context("cannot write start.cfg")
+    }
+
+    fn copy_from(&self, name: &str, to: &mut impl Write, at: impl FnMut(u64) -> Result<()>) -> Result<()> {
+        let mut image = File::open(&self.at).with_context(|| format!("cannot read {}", self.at.display()))?;
+        let extent = if name == UEFI {
+            let mut first = vec![0; 512];
+            image.read_exact(&mut first).with_context(|| format!("cannot read {}", self.at.display()))?;
+            let (at, bytes) = medium_boot_part(&first).context("the image has no EFI partition")?;
+            // The partition is longer than the file, because its last blocks are padded.
+            Extent { at, bytes: bytes.min(self.manifest.wanted(UEFI)?.bytes) }
+        } else {
+            find_file(&mut image, name).with_context(|| format!("cannot locate {name} in the image"))?
+        };
+        image.seek(SeekFrom::Start(extent.at))?;
+        self.compare(name, image.take(extent.bytes), to, at)
+    }
+
+    /// Copies a file that the manifest lists, and verifies its size and hash.
+    fn compare(
+        &self,
+        name: &str,
+        from: impl Read,
+        to: &mut impl Write,
+        mut at: impl FnMut(u64) -> Result<()>,
+    ) -> Result<()> {
+        let wanted = self.manifest.wanted(name)?;
+        let mut source = from.take(wanted.bytes + 1);
+        let (mut buffer, mut digest, mut done) = (vec![0; CHUNK], Digest::new(&SHA256), 0);
+        loop {
+            let read = source
+                .read(&mut buffer)
+                .with_context(|| format!("cannot read {name} (the medium may be faulty)"))?;
+            if read == 0 {
+                break;
+            }
+            digest.update(&buffer[..read]);
+            to.write_all(&buffer[..read]).with_context(|| format!("cannot write the contents of {name}"))?;
+            done += read as u64;
+            at(done * 100 / wanted.bytes.max(1))?;
+        }
+        let hash: String = digest.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        ensure!(
+            done == wanted.bytes && hash == wanted.hash,
+            "{name} does not match the signed manifest: the image is corrupt"
+        );
+        Ok(())
+    }
+}
+
+fn target(to: &Path) -> Result<File> {
+    let opened = fs::OpenOptions::new().write(true).create(true).truncate(true).open(to);
+    opened.with_context(|| format!("cannot write {}", to.display()))
+}
+
+/// Finds a medium to update from, in an optical or USB drive.
+pub(super) fn find() -> Result<Source> {
+    let listed = run("lsblk", &["--noheadings", "--raw", "--paths", "--output", "NAME,LABEL,FSTYPE"])?;
+    let media = listed.lines().filter_map(|line| line.strip_suffix(" ELPIS iso9660"));
+    let mut why = None;
+    for device in media {
+        match Source::open(Path::new(device)) {
+            Ok(found) => return Ok(found),
+            Err(error) => why = Some(error.context(format!("the medium in {device}"))),
+        }
+    }
+    match why {
+        Some(why) => Err(why),
+        None => {
+            bail!("no Elpis medium found: insert a disc or USB drive with the new image")
+        }
+    }
+}

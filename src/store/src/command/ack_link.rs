@@ -1,0 +1,104 @@
+//! Acknowledges problems through the link in a notification. It requires no sign-in, so that it is usable on
+//! a phone at 3 a.m.
+
+use super::{Acknowledge, Applied, Command};
+use crate::agent_info::is_older;
+use crate::batch::Stop;
+use crate::pool::run;
+use crate::statements::statements;
+use crate::{Store, StoreError};
+use elpis_monitor::{ModuleId, Status};
+use sqlx::mysql::MySqlConnection;
+
+/// Length of a token, in characters.
+const TOKEN: usize = 32;
+
+statements! {
+    WAY_OF_LINK = "SELECT COALESCE(w.name, '') FROM tmessage t LEFT JOIN talert_actions w ON w.id=t.id_alert_action \
+        WHERE t.token=?";
+    /// The notification's problems that are still open. An old link does not apply to a newer problem of the
+    /// same module.
+    LINKED = "SELECT DISTINCT m.id_agent_module, a.alias, m.name, s.status, s.last_status_change, COALESCE(p.id_user, '') \
+        FROM tmessage t JOIN tmessage o ON o.letter=t.id JOIN talert_template_modules seen \
+        ON seen.id_agent_module=o.id_agent_module AND seen.id_alert_template=o.id_alert_template AND seen.begin=o.reference \
+        AND seen.internal_counter>0 JOIN tmodule_state s ON s.id_agent_module=o.id_agent_module \
+        JOIN tagent_module m ON m.id_agent_module=o.id_agent_module JOIN tagent a ON a.id_agent=m.id_agent \
+        LEFT JOIN tproblem p ON p.id_agent_module=o.id_agent_module WHERE t.token=? ORDER BY s.last_status_change LIMIT 1000";
+    USE_LINK = "UPDATE tmessage SET token='' WHERE token=?";
+}
+
+/// An open problem that a notification reported.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Linked {
+    /// The problem's module.
+    pub module: ModuleId,
+    /// Module name.
+    pub name: String,
+    /// The agent's alias.
+    pub agent: String,
+    /// The module's current status.
+    pub status: Status,
+    /// Time of the last status change, in Unix seconds.
+    pub since: i64,
+    /// The user who acknowledged the problem; empty = unacknowledged.
+    pub owner: String,
+}
+
+async fn linked(c: &mut MySqlConnection, token: &str) -> Result<Option<(String, Vec<Linked>)>, sqlx::Error> {
+    // A used token is stored as an empty string, which must not match.
+    if token.len() != TOKEN || !token.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(None);
+    }
+    let way: Option<String> = match sqlx::query_scalar(WAY_OF_LINK).bind(token).fetch_optional(&mut *c).await
+    {
+        Err(error) if is_older(&error) => None,
+        way => way?,
+    };
+    let Some(way) = way else { return Ok(None) };
+    let rows: Vec<(u32, String, String, u8, i64, String)> =
+        sqlx::query_as(LINKED).bind(token).fetch_all(&mut *c).await?;
+    let one = |(module, agent, name, status, since, owner)| {
+        let status = Status::from_number(status).unwrap_or_default();
+        Linked { module: ModuleId(module), name, agent, status, since, owner }
+    };
+    Ok(Some((way, rows.into_iter().map(one).collect())))
+}
+
+impl Store {
+    /// Returns the name of the channel that received this link, and the notification's problems that are
+    /// still open. `None` = the link does not exist or was already used.
+    pub async fn linked(&self, token: &str) -> Result<Option<(String, Vec<Linked>)>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading an acknowledgement link", |c| Ok(linked(c, token).await?))
+    }
+}
+
+/// Acknowledges a notification's problems on behalf of the link's recipient. A link works only once.
+#[derive(Clone, Debug)]
+pub struct TakeByLink {
+    /// The token from the link.
+    pub token: String,
+}
+
+impl Command for TakeByLink {
+    /// The channel name, which is recorded as the acknowledging user.
+    type Done = String;
+    const DOING: &'static str = "acknowledging through a notification link";
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<String>, Stop> {
+        let (user, problems) = linked(c, &self.token).await?.ok_or_else(|| {
+            StoreError::NotFound("such link: it was already used or has expired".to_owned())
+        })?;
+        let modules: Vec<ModuleId> =
+            problems.iter().filter(|one| one.owner.is_empty()).map(|one| one.module).collect();
+        if modules.is_empty() {
+            let why =
+                "there is nothing left to acknowledge: the problems are resolved or already acknowledged";
+            return Err(StoreError::Invalid(why.to_owned()).into());
+        }
+        let acknowledge = Acknowledge { modules, user: user.clone(), ..Acknowledge::default() };
+        let Applied { touched, .. } = acknowledge.apply(c, now).await?;
+        sqlx::query(USE_LINK).bind(&self.token).execute(&mut *c).await?;
+        Ok(Applied { done: user, touched })
+    }
+}
